@@ -10,7 +10,8 @@ pub struct Causes(pub Vec<Cause>);
 
 impl Causes {
     pub fn add(&mut self, field: &str, message: impl ToString) {
-        let (field, message) = (field.to_owned(), message.to_string());
+        let field = field.to_owned();
+        let message = message.to_string();
         self.0.push(Cause { field, message });
     }
 

@@ -173,7 +173,8 @@ impl Chain<'_> {
     }
 
     pub(crate) async fn validate(&self, review: &mut Review<'_>) -> Result<(), ApiError> {
-        let (admission, configuration) = (self.admission, self.configuration());
+        let admission = self.admission;
+        let configuration = self.configuration();
         pod_security::validate(&admission.default_plugins, review).await?;
         validating_policies::validate(&configuration.validating_policies, review).await?;
         plugins::validate(&admission.plugins, review).await?;

@@ -69,7 +69,8 @@ impl<T> Default for Compiled<T> {
 
 impl<T> Compiled<T> {
     fn current(&self, state: &Snapshot, resource: &str, compile: fn(&Object, &mut Causes) -> T) -> Vec<Arc<T>> {
-        let (mut known, mut current) = (self.0.lock(), Vec::new());
+        let mut known = self.0.lock();
+        let mut current = Vec::new();
         for (key, object) in state.list(&Selection::of(resource)) {
             let revision = object.metadata.resource_version;
             if let Some((_, compiled)) = known.get(&*key.name).filter(|(known, _)| *known == revision) {

@@ -133,7 +133,8 @@ impl Conditions {
 
     /// Returns whether all conditions hold. One that is false wins over one that fails.
     pub fn hold(&self, bindings: &Bindings<'_>) -> Result<bool, StepError> {
-        let (mut budget, mut result) = (Budget::new(CONDITIONS_BUDGET), Ok(true));
+        let mut budget = Budget::new(CONDITIONS_BUDGET);
+        let mut result = Ok(true);
         for condition in &self.0 {
             match condition.run(|expression| expression.is_true(bindings, &mut budget)) {
                 Ok(false) => return Ok(false),

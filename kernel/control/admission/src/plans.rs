@@ -179,7 +179,8 @@ impl Chain<'_> {
         drops_pods: bool,
     ) -> Result<Option<ApiError>, ApiError> {
         let mut rest = std::mem::take(writes).into_iter().peekable();
-        let (mut written, mut refusal) = (Written::new(), None);
+        let mut written = Written::new();
+        let mut refusal = None;
         // The number of pods to review next. It starts low, and falls to 0 when all have been refused, so that a webhook that
         // hangs costs one timeout and one connection.
         let mut concurrent = 1;
@@ -206,7 +207,8 @@ impl Chain<'_> {
                         .boxed(),
                 );
             }
-            let (results, before) = (futures::future::join_all(reviews).await, writes.len());
+            let results = futures::future::join_all(reviews).await;
+            let before = writes.len();
             for result in results {
                 match result {
                     Ok((write, object)) => {

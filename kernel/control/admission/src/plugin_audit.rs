@@ -117,7 +117,8 @@ impl PluginAudit {
 
     /// Returns the plugin's verdict on an object after its own mutation.
     fn review(&mut self, key: &Key, object: &Object) -> Result<AdmissionResponse, CallError> {
-        let (request, mut document) = (Request::create(&AUDITOR, key, true), Document::from(object));
+        let request = Request::create(&AUDITOR, key, true);
+        let mut document = Document::from(object);
         if new_pods::creates_pod(&request) {
             self.new_pods.complete(&request, &mut document, &self.state);
         }
@@ -157,7 +158,9 @@ impl Iterator for PluginAudit {
     type Item = PluginAuditPiece;
 
     fn next(&mut self) -> Option<PluginAuditPiece> {
-        let (mut piece, started, mut findings) = (self.progress.take()?, Instant::now(), Vec::new());
+        let mut piece = self.progress.take()?;
+        let started = Instant::now();
+        let mut findings = Vec::new();
         while let Some((key, object)) = self.objects.next() {
             if self.failures >= MAX_FAILURES {
                 piece.why = format!("the plugin has failed {MAX_FAILURES} times");

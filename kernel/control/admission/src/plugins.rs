@@ -101,7 +101,8 @@ fn failure(plugin: &str, why: &str) -> ApiError {
 }
 
 pub fn input(review: &Review<'_>) -> contract::Request {
-    let (request, namespace) = (review.request, review.namespace.iter());
+    let request = review.request;
+    let namespace = review.namespace.iter();
     contract::Request {
         operation: request.operation.into(),
         resource: request.key.resource.to_string(),
@@ -144,7 +145,8 @@ async fn call_plugins(
     review: &mut Review<'_>,
     call: AdmissionCall,
 ) -> Result<(), ApiError> {
-    let (request, state) = (review.request, review.state);
+    let request = review.request;
+    let state = review.state;
     let slots = match plugins.slots() {
         Some(slots) => slots,
         None if awaits_plugins(request, state) => plugins.loaded().await?,

@@ -181,7 +181,8 @@ impl Binding {
         let mut spec: BindingSpec = causes.field(binding, "spec");
         causes.require(!spec.policy_name.is_empty(), "spec.policyName", "required");
         if binding.kind.starts_with("Validating") {
-            let (field, actions) = ("spec.validationActions", &spec.validation_actions);
+            let field = "spec.validationActions";
+            let actions = &spec.validation_actions;
             let has = |wanted: &str| actions.iter().any(|action| action == wanted);
             causes.require(!actions.is_empty(), field, "at least one validation action is required");
             causes.require(
@@ -236,7 +237,8 @@ impl<B: Body> BoundPolicy<B> {
             let at = policies
                 .binary_search_by(|policy| policy.name.cmp(&binding.policy))
                 .ok()?;
-            let (policy, binding) = (policies[at].clone(), binding.clone());
+            let policy = policies[at].clone();
+            let binding = binding.clone();
             Some(BoundPolicy { policy, binding })
         };
         bindings.iter().filter_map(bind).collect()
@@ -294,7 +296,8 @@ impl<B: Body> BoundPolicy<B> {
         };
         let key = Key::new(&resource, namespace, &reference.name);
         let objects: Vec<_> = if reference.name.is_empty() {
-            let (namespace, labels) = (namespace.to_owned(), labels.clone());
+            let namespace = namespace.to_owned();
+            let labels = labels.clone();
             let selection = Selection {
                 namespace,
                 labels,

@@ -66,7 +66,8 @@ impl Body for Validations {
             "spec.auditAnnotations",
             spec.audit_annotations.iter().map(|annotation| &annotation.key),
         );
-        let (mut rules, mut annotations) = (Vec::new(), Vec::new());
+        let mut rules = Vec::new();
+        let mut annotations = Vec::new();
         for (at, spec) in spec.validations.iter().enumerate() {
             let field = |name: &str| format!("spec.validations[{at}].{name}");
             causes.optional_one_of(
@@ -157,7 +158,8 @@ impl Policy<Validations> {
             Ok(false) => return Vec::new(),
             Err(error) => return Vec::from_iter(failure(0, error)),
         }
-        let (mut budget, mut violations) = (Budget::default(), Vec::new());
+        let mut budget = Budget::default();
+        let mut violations = Vec::new();
         for (index, validation) in self.body.rules.iter().enumerate() {
             violations.extend(match validation.rule.run(|rule| rule.is_true(bindings, &mut budget)) {
                 Ok(true) => None,
@@ -215,11 +217,11 @@ pub async fn validate(policies: &[BoundPolicy<Validations>], review: &mut Review
 
 /// Takes the actions of a binding.
 fn act(bound: &BoundPolicy<Validations>, violation: &Violation, review: &mut Review<'_>) -> Result<(), ApiError> {
-    let (policy, binding, actions) = (&bound.policy.name, &bound.binding.name, &bound.binding.actions);
-    let (has, message) = (
-        |wanted: &str| actions.iter().any(|action| action == wanted),
-        &violation.message,
-    );
+    let policy = &bound.policy.name;
+    let binding = &bound.binding.name;
+    let actions = &bound.binding.actions;
+    let has = |wanted: &str| actions.iter().any(|action| action == wanted);
+    let message = &violation.message;
     if has("Audit") {
         let failure = json!([{"message": message, "policy": policy, "binding": binding, "expressionIndex": violation.index, "validationActions": actions}]);
         review.audit(

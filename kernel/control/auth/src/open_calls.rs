@@ -107,7 +107,8 @@ impl OpenCall {
 
     fn check(&self, replica: &ReplicaHandle) {
         // In this order the state is no older than one in which a condition has held.
-        let (conditions, state) = (self.conditions.lock(), replica.snapshot());
+        let conditions = self.conditions.lock();
+        let state = replica.snapshot();
         if let Err(error) = conditions.iter().try_for_each(|condition| condition(&state)) {
             self.error.get_or_init(|| error);
             self.ended.cancel();
@@ -118,7 +119,8 @@ impl OpenCall {
         self: Arc<Self>,
         items: S,
     ) -> impl Stream<Item = Result<T, Status>> {
-        let (mut items, mut ended) = (Some(items), Box::pin(self.ended.clone().cancelled_owned()));
+        let mut items = Some(items);
+        let mut ended = Box::pin(self.ended.clone().cancelled_owned());
         stream::poll_fn(move |context| {
             let Some(open) = &mut items else {
                 return Poll::Ready(None);

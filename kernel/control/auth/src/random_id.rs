@@ -2,7 +2,8 @@
 
 /// Returns a random UUID.
 pub fn random_id() -> String {
-    let (version, variant) = (0x4 << 76, 0b10 << 62);
+    let version = 0x4 << 76;
+    let variant = 0b10 << 62;
     let hex = format!(
         "{:032x}",
         (rand::random::<u128>() & !(0xf << 76 | 0b11 << 62)) | version | variant

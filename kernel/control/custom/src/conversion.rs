@@ -37,7 +37,8 @@ impl KindVersion {
     /// # Errors
     /// `BadRequest` if the conversion needs a webhook or a plugin.
     pub fn view_in_place(&self, object: &mut Object) -> Result<(), ApiError> {
-        let (kind, stored) = (&object.kind, &object.api_version);
+        let kind = &object.kind;
+        let stored = &object.api_version;
         if matches!(self.strategy(), "Webhook" | "Plugin") && *stored != self.api_version() {
             let message = format!("only a webhook or plugin can convert a {kind} from {stored}: read that version");
             return Err(ApiError::bad_request(message));

@@ -93,7 +93,8 @@ fn complete_names(spec: &mut Value) {
 }
 
 fn group(object: &Object, spec: &Definition, report: &mut Report) {
-    let (group, name) = (&spec.group, &object.metadata.name);
+    let group = &spec.group;
+    let name = &object.metadata.name;
     if *name != format!("{}.{group}", spec.names.plural) {
         report.invalid(
             "metadata.name",
@@ -283,9 +284,11 @@ fn selectable_fields(version: &Version, schema: &Value, path: Path<'_>, report: 
             format_args!("Too many: {count}: must have at most {MAX_SELECTABLE_FIELDS} items"),
         );
     }
-    let (root, mut seen) = (Node::root(schema), HashSet::new());
+    let root = Node::root(schema);
+    let mut seen = HashSet::new();
     for (at, field) in fields.iter().enumerate() {
-        let (path, given) = (format!("{path}[{at}].jsonPath"), json!(field.json_path));
+        let path = format!("{path}[{at}].jsonPath");
+        let given = json!(field.json_path);
         match root.type_at(&field.json_path) {
             _ if field.json_path.starts_with(".metadata") => {
                 report.invalid(path, &given, "must not point to fields in metadata")

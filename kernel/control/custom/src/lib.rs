@@ -187,9 +187,11 @@ impl KindVersion {
 
     /// Returns the warning about a deprecated version.
     pub fn deprecation(&self) -> Option<String> {
-        let (spec, version) = (self.definition(), self.version());
+        let spec = self.definition();
+        let version = self.version();
         let standard = || {
-            let (kind, rank) = (&spec.names.kind, definition::rank(&version.name));
+            let kind = &spec.names.kind;
+            let rank = definition::rank(&version.name);
             let served = spec.served();
             let better = served
                 .iter()

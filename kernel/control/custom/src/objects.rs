@@ -106,7 +106,8 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
             format!("{key} has no definition for {}", next.api_version),
         )
     })?;
-    let (api_version, kind) = (custom.api_version(), &custom.definition().names.kind);
+    let api_version = custom.api_version();
+    let kind = &custom.definition().names.kind;
     if (&next.api_version, &next.kind) != (&api_version, kind) {
         let message = format!(
             "{key} cannot be a {} {}: expected {api_version} {kind}",

@@ -15,7 +15,9 @@ pub async fn convert(
     target: &KindVersion,
     objects: &mut [&mut Object],
 ) -> Result<(), ApiError> {
-    let (plugins, resource, wanted) = (&converters.plugins, target.resource(), target.api_version());
+    let plugins = &converters.plugins;
+    let resource = target.resource();
+    let wanted = target.api_version();
     for batch in objects.chunks_mut(BATCH) {
         let slot = plugins.serving(resource).await?.ok_or_else(|| {
             ApiError::internal(format!(
@@ -28,7 +30,9 @@ pub async fn convert(
             for object in batch {
                 let converted = plugins.convert(&slot, resource, object, &wanted, accept);
                 **object = converted.map_err(|why| {
-                    let (plugin, from, kind) = (slot.name(), &object.api_version, &object.kind);
+                    let plugin = slot.name();
+                    let from = &object.api_version;
+                    let kind = &object.kind;
                     ApiError::internal(format!(
                         "conversion plugin {plugin:?} for {from}, Kind={kind} failed: {why}"
                     ))

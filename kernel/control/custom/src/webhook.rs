@@ -42,7 +42,8 @@ pub async fn convert(
         let count = fitting.count().max(1);
         let (batch, rest) = objects.split_at_mut(count);
         if let Err(why) = review(converters, target, batch).await {
-            let (from, kind) = (&batch[0].api_version, &batch[0].kind);
+            let from = &batch[0].api_version;
+            let kind = &batch[0].kind;
             return Err(ApiError::internal(format!(
                 "conversion webhook for {from}, Kind={kind} failed: {why}"
             )));

@@ -32,7 +32,8 @@ impl Budget {
 
     pub(crate) fn charge(&mut self, cost: usize) -> Evaluated<()> {
         let cost = cost as u64;
-        let (total, expression) = (self.total, self.expression);
+        let total = self.total;
+        let expression = self.expression;
         self.total = total.saturating_sub(cost.min(expression));
         self.expression = expression.saturating_sub(cost);
         if cost.min(expression) > total {

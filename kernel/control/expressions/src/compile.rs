@@ -180,7 +180,8 @@ impl Compiler<'_> {
     fn list(&mut self, list: &ListExpr) -> Lowered {
         let mut elements = Vec::new();
         for (at, element) in list.elements.iter().enumerate() {
-            let (value, optional) = (self.node(element)?, list.optional_indices.contains(&at));
+            let value = self.node(element)?;
+            let optional = list.optional_indices.contains(&at);
             elements.push(Element { value, optional });
         }
         let of = Type::list_of(Type::Dyn, elements.len() as u64);

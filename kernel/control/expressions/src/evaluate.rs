@@ -261,7 +261,8 @@ impl<'a> Evaluator<'a, '_> {
     }
 
     fn repeat(&mut self, repeated: &'a Loop) -> Evaluated<Value<'a>> {
-        let (range, fold) = (self.value(&repeated.range)?, repeated.fold);
+        let range = self.value(&repeated.range)?;
+        let fold = repeated.fold;
         let entries = match (fold, &range) {
             (Fold::OptMap | Fold::OptFlatMap, Value::Optional(value)) => {
                 let result = value
@@ -276,7 +277,8 @@ impl<'a> Evaluator<'a, '_> {
             _ if range.is_list() => (0..).map(Value::Int).zip(range.items(self.budget)?).collect(),
             _ => range.entries(self.budget)?,
         };
-        let (mut junction, mut results) = (Junction::new(fold == Fold::Exists), Vec::new());
+        let mut junction = Junction::new(fold == Fold::Exists);
+        let mut results = Vec::new();
         for (key, value) in entries {
             let first = if repeated.pairs || range.is_map() {
                 key

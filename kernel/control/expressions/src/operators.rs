@@ -39,7 +39,8 @@ impl<'a> Value<'a> {
     }
 
     fn has_items_of(&self, other: &Self, budget: &mut Budget) -> Evaluated<bool> {
-        let (own, others) = (self.items(budget)?, other.items(budget)?);
+        let own = self.items(budget)?;
+        let others = other.items(budget)?;
         for (item, counterpart) in own.iter().zip(&others) {
             if !(item.equals(counterpart, budget)? || (self.is_unordered() && item.is_in(&others, budget)?)) {
                 return Ok(false);

@@ -52,7 +52,8 @@ struct Level {
 fn check_depth(source: &str) -> Result<(), CompileError> {
     use TokenKind as T;
     let mut lexer = Lexer::new(source);
-    let (mut level, mut outer) = (Level::default(), Vec::new());
+    let mut level = Level::default();
+    let mut outer = Vec::new();
     let mut tokens = 0;
     while tokens < MAX_TOKENS {
         let token = lexer.lex();

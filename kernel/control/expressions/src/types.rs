@@ -127,7 +127,8 @@ impl Type {
         if !matches!(self, Type::Object(_)) || !field.contains("__") {
             return Cow::Borrowed(field);
         }
-        let (mut name, mut rest) = (String::new(), field);
+        let mut name = String::new();
+        let mut rest = field;
         while let Some((before, after)) = rest.split_once("__")
             && let Some((word, after)) = after.split_once("__")
         {

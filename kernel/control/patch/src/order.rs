@@ -23,7 +23,8 @@ fn places(keys: &[Value]) -> HashMap<&Value, usize> {
 /// Sorts the items that `wanted` names in that order, and the others in the order of `stored`. The next of the others goes
 /// before the next named one only if `stored` has both, in that order.
 pub fn ordered(items: Vec<Value>, merge: ListMerge, wanted: &[Value], stored: &[Value]) -> Vec<Value> {
-    let (wanted, stored) = (places(wanted), places(stored));
+    let wanted = places(wanted);
+    let stored = places(stored);
     let stored_at = |item: &Value| stored.get(key_of(item, merge)).copied();
     let mut sorted = Vec::with_capacity(items.len());
     let (mut named, mut others): (Vec<Value>, Vec<Value>) = items

@@ -58,7 +58,8 @@ fn values(rules: (ListMerge, Lists), last: &Value, now: &Value, current: &Value)
 
 /// Merges lists by key; none if some items have no key, or keys are not unique.
 fn named(lists: Lists, by: &str, last: &[Value], now: &[Value], current: &[Value]) -> Option<Value> {
-    let (now, current) = (keyed(now, by)?, keyed(current, by)?);
+    let now = keyed(now, by)?;
+    let current = keyed(current, by)?;
     let last: HashMap<_, _> = keyed(last, by).into_iter().flatten().collect();
     let mut others: HashMap<_, _> = current.iter().copied().collect();
     let empty = Map::new();

@@ -47,7 +47,9 @@ fn taints(world: &Cluster, node: &Node) -> impl Iterator<Item = Taint> {
 
 fn tolerates(class: &PodClass, taint: &Taint) -> bool {
     class.tolerations.iter().any(|one| {
-        let (key, value, effect) = (one.key, one.value, one.effect);
+        let key = one.key;
+        let value = one.value;
+        let effect = one.effect;
         Toleration { key, value, effect }.tolerates(taint.key, taint.value, taint.effect)
     })
 }

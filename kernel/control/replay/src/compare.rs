@@ -134,10 +134,8 @@ impl ReplayRun {
     fn differ(&mut self, place: &Place, first: usize, count: usize, replayed: &Placement, line: usize) {
         for offset in 0..count {
             let at = first + offset;
-            let (was, is) = (
-                self.decision_text(&place.answer, at),
-                self.decision_text(replayed, offset),
-            );
+            let was = self.decision_text(&place.answer, at);
+            let is = self.decision_text(replayed, offset);
             self.compared.recorded_preemptions += u64::from(!was.victims.is_empty());
             self.compared.preemptions += u64::from(!is.victims.is_empty());
             if was == is {

@@ -68,10 +68,13 @@ impl Spread {
 impl Figures {
     /// Calculates the figures of a cluster.
     pub fn of(world: &Cluster, large: LargePod) -> Self {
-        let (mut cpu, mut memory, mut pods) = (Vec::new(), Vec::new(), Vec::new());
+        let mut cpu = Vec::new();
+        let mut memory = Vec::new();
+        let mut pods = Vec::new();
         let mut zones: BTreeMap<&str, f64> = BTreeMap::new();
         // All free resources, and those on nodes without room for a large pod.
-        let (mut free, mut lost) = ((0, 0), (0, 0));
+        let mut free = (0, 0);
+        let mut lost = (0, 0);
         for node in world.nodes().filter(|node| Cluster::takes_pods(node)) {
             let asked = world.asked_of(node.id);
             let all = node.allocatable;

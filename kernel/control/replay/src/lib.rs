@@ -127,7 +127,8 @@ impl Scenario {
 
     /// Returns the figures of the current placement.
     pub fn now(&self) -> Figures {
-        let (mut world, nodes) = (self.world.clone(), self.world.by_name());
+        let mut world = self.world.clone();
+        let nodes = self.world.by_name();
         for one in &self.pods {
             if let Some(node) = nodes.get(one.on.as_str()) {
                 let counted = Placed {

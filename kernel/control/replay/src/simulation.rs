@@ -123,7 +123,8 @@ impl<'a> Simulation<'a> {
     }
 
     fn next_call(&mut self) -> Option<Vec<Unit>> {
-        let (mut call, mut count) = (Vec::new(), 0);
+        let mut call = Vec::new();
+        let mut count = 0;
         while let Some(unit) = self.queue.pop_front() {
             if count > 0 && count + unit.pods.len() > BATCH {
                 self.queue.push_front(unit);
@@ -341,7 +342,8 @@ fn over(scenario: &Scenario, call: &[Unit]) -> String {
     let mut names = names
         .filter_map(|at| scenario.pods.get(*at))
         .map(|one| one.name.as_str());
-    let (first, count) = (names.next().unwrap_or_default(), names.count());
+    let first = names.next().unwrap_or_default();
+    let count = names.count();
     match count {
         0 => format!("on pod {first}"),
         more => format!("on pod {first} and {more} others"),

@@ -35,7 +35,8 @@ pub async fn patch(api: &Backend, request: rpc::PatchRequest) -> Result<rpc::Wri
     let mut attempt = 0;
     loop {
         attempt += 1;
-        let (mut request, mut patch) = (request.clone(), rest.clone());
+        let mut request = request.clone();
+        let mut patch = rest.clone();
         if !changes.is_empty() {
             let get = rpc::GetRequest {
                 key: request.key.clone(),

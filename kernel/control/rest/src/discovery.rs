@@ -50,7 +50,8 @@ async fn groups(api: &Backend) -> Result<(Vec<Group>, String), Failure> {
         .iter()
         .map(|service| (service.api_version.as_str(), service))
         .collect();
-    let (mut groups, mut places) = (Vec::<Group>::new(), HashMap::new());
+    let mut groups = Vec::<Group>::new();
+    let mut places = HashMap::new();
     let mut add = |api_version: &str, kind: Option<rpc::Kind>| {
         let (group, name) = api_version.split_once('/').unwrap_or(("", api_version));
         let at = *places.entry(group.to_owned()).or_insert_with(|| {

@@ -47,7 +47,8 @@ impl Gateway {
             .with_http1()
             .admitting_revoked();
         metrics::set_build_info();
-        let (config, closing) = (Arc::new(config), CancellationToken::new());
+        let config = Arc::new(config);
+        let closing = CancellationToken::new();
         let token = closing.clone();
         let accept = async move {
             while let Some(stream) = incoming.next().await {
@@ -71,13 +72,16 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
     let of_requests = client.clone();
     let service = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
         streams::take_protocol_token(request.headers_mut());
-        let (uri, encoding) = (request.uri().clone(), Encoding::of(request.headers()));
+        let uri = request.uri().clone();
+        let encoding = Encoding::of(request.headers());
         let mut api = Backend::new(config.services.clone(), certificate.clone(), request.headers());
         let target = request.uri().path_and_query().map_or("", |target| target.as_str());
         let rest = Arc::new(RestRequest::new(request.method().as_str(), target));
         let span = config.is_traced.then(SharedSpan::default);
         (api.peer, api.request, api.span) = (peer, Some(rest.clone()), span.clone());
-        let (config, client, has_credentials) = (config.clone(), of_requests.clone(), api.has_credentials());
+        let config = config.clone();
+        let client = of_requests.clone();
+        let has_credentials = api.has_credentials();
         // Boxed, so that the task of a watch does not keep room for the state of its request.
         Box::pin(async move {
             let mut measurement = Measurement::start(request.method(), request.uri().path());

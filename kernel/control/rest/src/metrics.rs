@@ -175,8 +175,10 @@ impl Measurement {
 
     /// Counts the request. A watch counts as open until the body of its response is dropped.
     pub fn finish(self, response: Response, request: &RestRequest) -> Response {
-        let (status, took) = (response.status(), self.started.elapsed());
-        let (labels, code) = (self.labels(status), status.as_str());
+        let status = response.status();
+        let took = self.started.elapsed();
+        let labels = self.labels(status);
+        let code = status.as_str();
         let [verb, group, version, resource, subresource, scope, component] = labels;
         let dry_run = if self.is_dry_run { "All" } else { "" };
         REQUESTS.add(

@@ -58,7 +58,8 @@ fn list_options(query: &Query) -> Result<rpc::ListRequest, Failure> {
             format!("Forbidden: {why}"),
         ))
     };
-    let (revision, token) = (query.revision()?, query.text("continue"));
+    let revision = query.revision()?;
+    let token = query.text("continue");
     let limit = query.number::<i64>("limit")?.unwrap_or(0);
     if query.flag("sendInitialEvents").is_some() {
         return forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");

@@ -99,7 +99,8 @@ pub async fn route(
 }
 
 fn own_page(name: &str, config: &GatewayConfig, headers: &HeaderMap) -> Response {
-    let (uptime, version) = (config.started.elapsed(), sampan_api::version::kubernetes());
+    let uptime = config.started.elapsed();
+    let version = sampan_api::version::kubernetes();
     response::page(match name {
         "flagz" => sampan_http::introspection::flags("apiserver", &config.flags, headers),
         "statusz" => sampan_http::introspection::status("apiserver", uptime, &version, &discovery::OWN_PATHS, headers),
@@ -167,7 +168,8 @@ async fn token_issuer(api: &Backend, path: &str) -> Result<Response, Failure> {
 
 /// Returns Kubernetes' verb of a request, if the target is served with it.
 fn verb_of(method: &Method, target: &Target, query: &Query) -> Option<&'static str> {
-    let (is_collection, is_part) = (target.name.is_empty(), !target.subresource.is_empty());
+    let is_collection = target.name.is_empty();
+    let is_part = !target.subresource.is_empty();
     let has_scope = !target.kind.namespaced || !target.namespace.is_empty();
     let verb = match *method {
         Method::GET if !is_part && (target.is_watch || (is_collection && query.is_set("watch"))) => "watch",

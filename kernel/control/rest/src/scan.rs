@@ -36,7 +36,8 @@ pub struct Scan {
 
 impl Scan {
     pub fn of(json: &[u8]) -> Self {
-        let (mut scan, mut parser) = (Scan::default(), serde_json::Deserializer::from_slice(json));
+        let mut scan = Scan::default();
+        let mut parser = serde_json::Deserializer::from_slice(json);
         scan.head = Some(Head::default());
         let read = Node(&mut scan, &Path::Root).deserialize(&mut parser);
         if read.and_then(|()| parser.end()).is_err() || !scan.duplicates.is_empty() {

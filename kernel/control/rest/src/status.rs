@@ -195,7 +195,9 @@ fn explain_terminating(failure: &mut Failure) {
     let Some(subject) = subject.filter(|subject| subject.rest == ": the namespace is being deleted") else {
         return;
     };
-    let (resource, name, namespace) = (subject.resource, subject.name, subject.namespace);
+    let resource = subject.resource;
+    let name = subject.name;
+    let namespace = subject.namespace;
     let message = format!("namespace {namespace} is being terminated");
     let cause = json!({"reason": "NamespaceTerminating", "message": message, "field": "metadata.namespace"});
     failure.details = json!({"name": name, "group": subject.group(), "kind": subject.kind(), "causes": [cause]});
@@ -206,7 +208,8 @@ fn explain_terminating(failure: &mut Failure) {
 }
 
 fn add_causes(failure: &mut Failure, reason: Reason, causes: &[Cause]) {
-    let (mut texts, mut details) = (Vec::new(), Vec::new());
+    let mut texts = Vec::new();
+    let mut details = Vec::new();
     for Cause { field, message } in causes {
         match reason {
             Reason::Invalid => {

@@ -50,7 +50,8 @@ impl<'a> Segments<'a> {
         if is_watch {
             plural = next_segment(&mut path);
         }
-        let (mut name, mut subresource) = (next_segment(&mut path), next_segment(&mut path));
+        let mut name = next_segment(&mut path);
+        let mut subresource = next_segment(&mut path);
         let mut namespace = None;
         if plural == "namespaces" && !matches!(subresource, "" | "status" | "finalize") {
             (namespace, plural) = (Some(name), subresource);

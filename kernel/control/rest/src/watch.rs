@@ -123,7 +123,8 @@ fn start_of(query: &Query) -> Result<(Revision, Initial), Failure> {
 
 /// Ends the events at a time, but not within a revision: the client resumes after the revision of its last event.
 fn until(mut events: impl Events, end: impl Future<Output = ()>) -> impl Events {
-    let (mut end, mut continues) = (Box::pin(end), false);
+    let mut end = Box::pin(end);
+    let mut continues = false;
     stream::poll_fn(move |context| {
         if !continues && end.as_mut().poll(context).is_ready() {
             return Poll::Ready(None);

@@ -203,7 +203,8 @@ fn creation(call: &Call, json: Bytes) -> Result<rpc::CreateRequest, Failure> {
 }
 
 pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
-    let (target, options) = (&call.target, "UpdateOptions");
+    let target = &call.target;
+    let options = "UpdateOptions";
     let (json, warnings) = read_object(call, options, body, false).await?;
     let request = rpc::ReplaceRequest {
         json: json.clone(),
@@ -224,7 +225,8 @@ pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
 }
 
 pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
-    let (target, options) = (&call.target, "PatchOptions");
+    let target = &call.target;
+    let options = "PatchOptions";
     let patch_type = match call.content_type.as_str() {
         APPLY => return apply(call, patch).await,
         "application/json-patch+json" => PatchType::Json,
@@ -265,7 +267,8 @@ pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
 }
 
 async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
-    let (target, options) = (&call.target, "PatchOptions");
+    let target = &call.target;
+    let options = "PatchOptions";
     let field_manager = call.query.field_manager(options, "")?;
     if field_manager.is_empty() {
         let message = "Required value: is required for apply patch";

@@ -90,7 +90,8 @@ pub(crate) struct Summary {
 impl Summary {
     /// Decodes each record as a server does, so that a file with a summary can be loaded.
     pub fn of(batch: Batch) -> Result<Self, CheckpointError> {
-        let (mut summary, cluster) = (Summary::default(), features::key());
+        let mut summary = Summary::default();
+        let cluster = features::key();
         for item in CheckpointItem::decode_all(batch) {
             match item? {
                 CheckpointItem::Header(header) => summary.header = Some(*header),
@@ -131,7 +132,8 @@ impl Summary {
 
     /// Returns the contents of a whole file of this size.
     pub fn contents(&self, bytes: u64) -> Contents {
-        let (mut objects, mut blobs) = (BTreeMap::<String, u64>::new(), 0);
+        let mut objects = BTreeMap::<String, u64>::new();
+        let mut blobs = 0;
         for (section, count) in &self.sections {
             match section {
                 Section::Objects(resource) => *objects.entry(resource.to_string()).or_default() += *count as u64,

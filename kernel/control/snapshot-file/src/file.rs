@@ -107,7 +107,8 @@ impl SnapshotFile {
 
     fn verify(path: &Path, source: Box<dyn Source>, bytes: u64, identities: &Identities) -> Result<Self, BackupError> {
         let (mut source, is_encrypted) = decrypted(path, source, identities)?;
-        let (mut records, mut summary) = (Records::open(path, &mut *source, None)?, Summary::default());
+        let mut records = Records::open(path, &mut *source, None)?;
+        let mut summary = Summary::default();
         let split = |send: &mut dyn FnMut(Batch) -> bool| -> Result<(), BackupError> {
             while records.next_batch()?.is_some_and(&mut *send) {}
             Ok(())
@@ -115,7 +116,8 @@ impl SnapshotFile {
         let append = |next: Result<Summary, CheckpointError>| next.map(|next| summary.append(next));
         let (split, decoded) = sampan_tasks::pipeline::run(split, Summary::of, append).map_err(io_error(path))?;
         decoded.map_err(unusable(path)).and(split)?;
-        let (keys, checksum) = (records.keys.as_deref().map(ClusterKeys::decode), records.checksum);
+        let keys = records.keys.as_deref().map(ClusterKeys::decode);
+        let checksum = records.checksum;
         drop(records);
         Ok(SnapshotFile {
             path: path.to_owned(),
@@ -168,7 +170,8 @@ impl SnapshotFile {
 /// As [`SnapshotFile::open`].
 pub fn load_state(path: &Path, identities: &Identities) -> Result<Store, BackupError> {
     let (mut source, _) = decrypted(path, Box::new(open_file(path)?.0), identities)?;
-    let (mut records, mut loader) = (Records::open(path, &mut *source, None)?, Loader::default());
+    let mut records = Records::open(path, &mut *source, None)?;
+    let mut loader = Loader::default();
     while let Some(batch) = records.next_batch()? {
         loader
             .extend(CheckpointItem::decode_all(batch))

@@ -79,7 +79,8 @@ impl Location {
     /// Splits the location of an object into its prefix and its name.
     pub fn split(&self) -> Option<(Location, &str)> {
         let (key, name) = self.key.rsplit_once('/').unwrap_or(("", &self.key));
-        let (bucket, key) = (self.bucket.clone(), key.to_owned());
+        let bucket = self.bucket.clone();
+        let key = key.to_owned();
         (!name.is_empty()).then_some((Location { bucket, key }, name))
     }
 
@@ -193,7 +194,8 @@ impl Config {
 /// Reads a profile of AWS's credentials file. Lines before the first section count too, so a file of variables will do.
 fn read_credentials(path: &Path, profile: &str) -> Result<Credentials, BackupError> {
     let text = read_text(path)?;
-    let (mut values, mut is_wanted) = (BTreeMap::new(), true);
+    let mut values = BTreeMap::new();
+    let mut is_wanted = true;
     for line in text.lines().map(str::trim) {
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_wanted = section.trim() == profile;
@@ -269,7 +271,8 @@ impl Client {
 
     /// Lists the objects whose names begin with `start`.
     pub async fn list(&self, start: &str) -> Result<Vec<Listed>, BackupError> {
-        let (mut all, prefix) = (Vec::new(), self.prefix.key_of(""));
+        let mut all = Vec::new();
+        let prefix = self.prefix.key_of("");
         let mut request = self.bucket.list_objects_v2(Some(&self.credentials));
         request.with_prefix(self.prefix.key_of(start));
         request.with_delimiter("/");

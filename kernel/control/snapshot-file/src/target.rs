@@ -53,7 +53,8 @@ impl Target {
                 blocking(move || write_file(&path, write).map_err(io_error(&path))).await
             }
             Target::S3(prefix, config) => {
-                let (client, mut content) = (client(prefix, *config).await?, Vec::new());
+                let client = client(prefix, *config).await?;
+                let mut content = Vec::new();
                 let encode = move || write(&mut content).map(|()| content).map_err(BackupError::Encoding);
                 client.put(name, blocking(encode).await?).await
             }
@@ -93,7 +94,8 @@ fn list_files(dir: &Path, start: &str) -> io::Result<Vec<Listed>> {
             && let Ok(metadata) = fs::metadata(entry.path())
             && metadata.is_file()
         {
-            let (modified, bytes) = (metadata.modified()?.try_into().unwrap_or_default(), metadata.len());
+            let modified = metadata.modified()?.try_into().unwrap_or_default();
+            let bytes = metadata.len();
             all.push(Listed { modified, name, bytes });
         }
     }

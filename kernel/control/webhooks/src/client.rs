@@ -142,7 +142,8 @@ impl WebhookClient {
     }
 
     async fn post(&self, config: &ClientConfig, body: Bytes, timeout: Duration) -> Result<Bytes, WebhookError> {
-        let (begun, mut retries) = (Instant::now(), 0);
+        let begun = Instant::now();
+        let mut retries = 0;
         let mut span = Span::in_scope("webhook");
         let (response, lease) = loop {
             let target = Target::of(config, &self.replica.snapshot())?;
@@ -180,10 +181,8 @@ impl WebhookClient {
         config: &ClientConfig,
         request: http::Request<Full<Bytes>>,
     ) -> Result<(http::Response<Incoming>, Lease), WebhookError> {
-        let (target, may_repeat) = (
-            Target::of(config, &self.replica.snapshot())?,
-            request.method().is_safe(),
-        );
+        let target = Target::of(config, &self.replica.snapshot())?;
+        let may_repeat = request.method().is_safe();
         self.exchange(config, &target, request, may_repeat).boxed().await
     }
 
@@ -269,7 +268,8 @@ impl WebhookClient {
         let stream = client::start_tls(Arc::new(tls), server, stream).await;
         let stream = stream.map_err(|error| failed(format!("TLS with {name} failed: {error}")))?;
         let (sender, connection) = client::handshake(stream).await.map_err(failed)?;
-        let (activity, closing) = (Arc::<Activity>::default(), self.closing.clone());
+        let activity = Arc::<Activity>::default();
+        let closing = self.closing.clone();
         activity.is_busy.store(true, Ordering::Relaxed);
         let seen = activity.clone();
         tokio::spawn(async move {

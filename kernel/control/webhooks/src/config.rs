@@ -43,10 +43,8 @@ impl ClientConfig {
         let Some(service) = &self.service else {
             return self.url.clone().unwrap_or_default();
         };
-        let (port, path) = (
-            service.port().unwrap_or_default(),
-            service.path.as_deref().unwrap_or_default(),
-        );
+        let port = service.port().unwrap_or_default();
+        let path = service.path.as_deref().unwrap_or_default();
         format!("https://{}.{}.svc:{port}{path}", service.name, service.namespace)
     }
 

@@ -38,10 +38,8 @@ impl Target {
                 path: format!("/{}", url.path().trim_start_matches('/')),
             });
         };
-        let (name, port) = (
-            format!("{}.{}.svc", service.name, service.namespace),
-            service.port().unwrap_or_default(),
-        );
+        let name = format!("{}.{}.svc", service.name, service.namespace);
+        let port = service.port().unwrap_or_default();
         Ok(Target {
             route: route_to(service, port, state)?,
             authority: format!("{name}:{port}"),

@@ -54,7 +54,8 @@ impl ControlPlane {
     /// Switches to the node's preferred server if that answers, so that a restarted server gets its share of nodes again.
     pub async fn return_to_preferred(&self, node: &str) {
         let servers = self.servers();
-        let (current, preferred) = (servers.last_tried(), servers.preferred());
+        let current = servers.last_tried();
+        let preferred = servers.preferred();
         if preferred.is_none() || preferred == current {
             return;
         }
@@ -66,7 +67,8 @@ impl ControlPlane {
     }
 
     async fn probe_until_answered(&self, node: &str, first_timeout: Duration) -> (u64, Channel) {
-        let (mut timeouts, mut delays) = (Backoff::new(first_timeout, PATIENT_TIMEOUT), PROBE_DELAYS);
+        let mut timeouts = Backoff::new(first_timeout, PATIENT_TIMEOUT);
+        let mut delays = PROBE_DELAYS;
         loop {
             if let Some(channel) = self.probe(node, timeouts.failed()).await {
                 return channel;

@@ -76,7 +76,8 @@ impl Failures {
 
 /// Takes turns among the namespaces, and adds a failure of the node for the rest, since their objects would seem healthy.
 fn sample(sorted: &[Failure]) -> Vec<Failure> {
-    let (mut counts, mut ranked) = (BTreeMap::<_, usize>::new(), Vec::new());
+    let mut counts = BTreeMap::<_, usize>::new();
+    let mut ranked = Vec::new();
     for failure in sorted {
         let count = counts.entry(&failure.namespace).or_default();
         *count += 1;

@@ -100,7 +100,8 @@ impl PendingWrites {
     }
 
     pub(super) fn take_batch(&mut self) -> Vec<PendingWrite> {
-        let (mut uids, mut bytes) = (Vec::new(), 0);
+        let mut uids = Vec::new();
+        let mut bytes = 0;
         for (uid, (_, object)) in self.statuses.iter().take(MAX_BATCH) {
             if bytes >= FULL_BATCH_BYTES {
                 break;

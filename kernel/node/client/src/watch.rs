@@ -70,7 +70,8 @@ async fn keep_watching(
     mut request: rpc::WatchRequest,
     revisions: &mpsc::Sender<Vec<WatchEvent>>,
 ) {
-    let (mut backoff, mut bases) = (Backoff::default(), PatchBases::new(request.patches));
+    let mut backoff = Backoff::default();
+    let mut bases = PatchBases::new(request.patches);
     while let Err(error) = watch_once(plane, &mut request, &mut bases, &mut backoff, revisions).await {
         tracing::debug!(resource = resource_of(&request), %error, "the watch was interrupted");
         if error.reason == Reason::Expired {

@@ -155,7 +155,8 @@ impl Failures {
             let Some(outcomes) = outcomes.upgrade() else {
                 return false;
             };
-            let (mut streak, successes) = (outcomes.streak.lock(), outcomes.successes.load(Relaxed));
+            let mut streak = outcomes.streak.lock();
+            let successes = outcomes.successes.load(Relaxed);
             streak.take_if(|streak| streak.is_over(successes, now));
             outcomes.has_streak.store(streak.is_some(), Relaxed);
             let cause = streak.as_mut().and_then(|streak| streak.cause_to_report(subject, now));

@@ -164,7 +164,8 @@ impl FrameReader {
                 let (name, value) = text.split_once('\n').ok_or_else(|| invalid("a row has no value"))?;
                 let descriptor = (kind == SET_WITH_DESCRIPTOR).then(|| self.descriptors.pop_front());
                 let descriptor = descriptor.map(|one| one.ok_or_else(|| invalid("a row's descriptor is missing")));
-                let (value, descriptor) = (value.into(), descriptor.transpose()?.map(Arc::new));
+                let value = value.into();
+                let descriptor = descriptor.transpose()?.map(Arc::new);
                 let row = Entry { value, descriptor };
                 self.changes.rows.insert(name.to_owned(), Some(row));
                 return Ok(None);

@@ -57,7 +57,8 @@ pub fn confine(parent: Pid) -> io::Result<()> {
     descriptors.current = descriptors.maximum;
     let _ = rustix::process::setrlimit(Resource::Nofile, descriptors);
     thread::set_no_new_privs(true)?;
-    let (user, group) = (Uid::from_raw(WORKER_ID), Gid::from_raw(WORKER_ID));
+    let user = Uid::from_raw(WORKER_ID);
+    let group = Gid::from_raw(WORKER_ID);
     thread::set_thread_groups(&[])?;
     thread::set_thread_res_gid(group, group, group)?;
     thread::set_thread_res_uid(user, user, user)?;
@@ -98,7 +99,8 @@ impl Process {
     pub fn of_peer(socket: &UnixStream) -> Option<Self> {
         let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
         let mut length = size_of::<libc::ucred>() as libc::socklen_t;
-        let (fd, value) = (socket.as_raw_fd(), (&raw mut peer).cast());
+        let fd = socket.as_raw_fd();
+        let value = (&raw mut peer).cast();
         // SAFETY: the kernel writes at most `length` bytes to `peer`. After an error the pid stays 0.
         unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, value, &raw mut length) };
         Process::open(Pid::from_raw(peer.pid)?).ok()

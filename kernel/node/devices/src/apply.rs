@@ -71,7 +71,8 @@ impl Devices {
 fn devices(edits: &Edits, spec: &ContainerSpec, to: &Recipient) -> Result<Vec<(PathBuf, Device)>, DeviceError> {
     let mut all = Vec::new();
     for (number, node) in edits.nodes.iter().rev().enumerate() {
-        let (device, source) = (node.of_node(), to.dir.join(number.to_string()));
+        let device = node.of_node();
+        let source = to.dir.join(number.to_string());
         let failed = |error: io::Error| DeviceError::Cdi {
             name: device.source.display().to_string(),
             why: error.to_string(),

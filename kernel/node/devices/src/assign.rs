@@ -101,7 +101,8 @@ impl Devices {
         pods: impl Iterator<Item = &'a str>,
         is_taken: impl Fn(&str, &str) -> bool,
     ) -> io::Result<Vec<Pool>> {
-        let (mut taken, mut pools) = (BTreeSet::new(), BTreeMap::<Ids, Pool>::new());
+        let mut taken = BTreeSet::new();
+        let mut pools = BTreeMap::<Ids, Pool>::new();
         for pod in pods {
             let held = self
                 .assigned(pod)?
@@ -151,7 +152,8 @@ impl Devices {
         let missing = || DeviceError::NoPlugin(resource.to_owned());
         let lock = self.resources.lock().get(resource).map(|found| found.assigning.clone());
         let assigning = lock.ok_or_else(missing)?.lock_owned().await;
-        let (of, name) = (request.clone(), resource.to_owned());
+        let of = request.clone();
+        let name = resource.to_owned();
         let uses = self.blocking(move |devices| devices.uses(&of, &name)).await?;
         let (mut plugin, healthy) = self.healthy(resource).ok_or_else(missing)?;
         let assignment = match uses.own.clone() {
@@ -175,7 +177,8 @@ impl Devices {
                     boot: self.config.boot.clone(),
                     edits: answer.into(),
                 };
-                let (file, stored) = (self.record_of(&request.pod), new.clone());
+                let file = self.record_of(&request.pod);
+                let stored = new.clone();
                 self.blocking(move |devices| {
                     let _locks = (assigning, devices.writing.lock());
                     let mut all: Vec<Assignment> = read_json(&file)?;

@@ -19,8 +19,11 @@ pub(crate) async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWri
     from.read_exact(&mut preface).await?;
     to.write_all(&preface).await?;
     loop {
-        let (head, flags, stream) = (from.read_u32().await?, from.read_u8().await?, from.read_u32().await?);
-        let (length, kind) = ((head >> 8) as usize, head.to_be_bytes()[3]);
+        let head = from.read_u32().await?;
+        let flags = from.read_u8().await?;
+        let stream = from.read_u32().await?;
+        let length = (head >> 8) as usize;
+        let kind = head.to_be_bytes()[3];
         if length > MAX_FRAME {
             return Err(io::ErrorKind::InvalidData.into());
         }

@@ -17,7 +17,8 @@ pub(crate) fn expand(device: Device) -> Vec<Device> {
         return vec![device];
     };
     let below = entries.flatten().filter_map(|entry| {
-        let (name, kind) = (entry.file_name().into_string().ok()?, entry.file_type().ok()?);
+        let name = entry.file_name().into_string().ok()?;
+        let kind = entry.file_type().ok()?;
         let is_wanted = kind.is_dir() || kind.is_char_device() || kind.is_block_device();
         (is_wanted && !NOT_INHERITED.contains(&name.as_str())).then(|| Device {
             source: entry.path(),

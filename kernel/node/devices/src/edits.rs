@@ -45,7 +45,8 @@ impl From<ContainerAllocateResponse> for Edits {
             .iter()
             .filter(|(key, _)| key.starts_with(CDI_ANNOTATION));
         let annotated = lists.flat_map(|(_, list)| list.split(',')).map(str::to_owned);
-        let (mounts, devices) = (answer.mounts.into_iter(), answer.devices.into_iter());
+        let mounts = answer.mounts.into_iter();
+        let devices = answer.devices.into_iter();
         Edits {
             env: answer.envs.into_iter().collect(),
             mounts: mounts

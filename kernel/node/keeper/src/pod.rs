@@ -66,7 +66,8 @@ impl Pod {
     }
 
     pub fn listen(&mut self, epoll: &OwnedFd, number: u64, addresses: &[SocketAddr]) -> Result<(), SetupError> {
-        let (count, most) = (addresses.len(), descriptors::MAX);
+        let count = addresses.len();
+        let most = descriptors::MAX;
         if count > most {
             return Err(SetupError(format!(
                 "it has {count} pairs of address and port, and {most} are the limit"

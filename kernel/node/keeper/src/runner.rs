@@ -58,7 +58,8 @@ pub fn send(socket: &OwnedFd, message: &impl Serialize, passed: &[OwnedFd]) -> i
 /// Waits for a message. Returns `None` once the other end is closed.
 pub fn receive<T: DeserializeOwned>(socket: BorrowedFd<'_>) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
     while poll(&mut [PollFd::new(&socket, PollFlags::IN)], None) == Err(Errno::INTR) {}
-    let (mut text, mut passed) = (vec![0; ioctl_fionread(socket)? as usize], Vec::new());
+    let mut text = vec![0; ioctl_fionread(socket)? as usize];
+    let mut passed = Vec::new();
     match descriptors::receive(socket, &mut text, &mut passed)? {
         0 => Ok(None),
         length => Ok(Some((serde_json::from_slice(&text[..length])?, passed))),

@@ -100,7 +100,8 @@ impl Server {
 
     /// Runs until it has neither a pod nor a client, or has stopped its pods after SIGTERM.
     pub fn serve(mut self) -> io::Result<()> {
-        let (begun, mut events) = (Instant::now(), Vec::with_capacity(256));
+        let begun = Instant::now();
+        let mut events = Vec::with_capacity(256);
         loop {
             let is_unused = self.pods.is_empty() && self.peers.is_empty();
             if self.continue_stop() || (is_unused && (self.last > 0 || begun.elapsed() >= CONNECT_TIMEOUT)) {
@@ -221,14 +222,17 @@ impl Server {
 
     fn report_activity(&mut self, number: u64) {
         if let Some(pod) = self.pods.get(&number).filter(|pod| pod.is_running()) {
-            let (watcher, activity, pod) = (pod.watcher, pod.activity.clone(), pod.uid.clone());
+            let watcher = pod.watcher;
+            let activity = pod.activity.clone();
+            let pod = pod.uid.clone();
             self.send(watcher, &Message::Activity { pod, activity });
         }
     }
 
     fn report_event(&mut self, number: u64, event: sampan_shim::Event) {
         if let Some(pod) = self.pods.get(&number) {
-            let (watcher, pod) = (pod.watcher, pod.uid.clone());
+            let watcher = pod.watcher;
+            let pod = pod.uid.clone();
             self.send(watcher, &Message::Event { pod, event });
         }
     }

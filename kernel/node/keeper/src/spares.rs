@@ -82,7 +82,8 @@ impl Spares {
         self.last += 1;
         let (own, other) = sockets()?;
         Source::Spare(self.last).watch(epoll, &own)?;
-        let (cgroup, passed) = (self.cgroup_name(self.last), [other]);
+        let cgroup = self.cgroup_name(self.last);
+        let passed = [other];
         let order = Order { cgroup, is_awaited };
         let ask = |template: &OwnedFd| runner::send(template, &order, &passed);
         if self.template.as_ref().is_none_or(|template| ask(template).is_err()) {

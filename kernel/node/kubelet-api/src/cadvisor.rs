@@ -98,7 +98,9 @@ const NETWORK_METRICS: [(&str, &str); 8] = [
 ];
 
 pub fn text(node: &Node, pods: &[Pod]) -> String {
-    let (mut page, meter, now) = (Page::default(), node.meter(), node.agent.now());
+    let mut page = Page::default();
+    let meter = node.meter();
+    let now = node.agent.now();
     let mut rows = vec![machine()];
     for pod in pods {
         rows.extend(
@@ -169,7 +171,8 @@ fn row(node: &Node, meter: &CgroupMeter, pod: &Pod, container: &Container, now: 
 }
 
 fn disks(page: &mut Page, rows: &[Row]) {
-    let (mut devices, mut series) = (HashMap::new(), Vec::new());
+    let mut devices = HashMap::new();
+    let mut series = Vec::new();
     for row in rows {
         for disk in &row.disks {
             let device = devices
@@ -194,7 +197,8 @@ fn device_label(numbers: &str) -> String {
 }
 
 fn network(page: &mut Page, pods: &[Pod]) {
-    let (interfaces, mut series) = (Interfaces::read(), Vec::new());
+    let interfaces = Interfaces::read();
+    let mut series = Vec::new();
     if let Some((name, counters)) = interfaces.of_machine() {
         series.push((labels(&[("id", "/"), ("interface", &name)]), counters));
     }

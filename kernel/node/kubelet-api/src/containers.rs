@@ -21,10 +21,8 @@ pub fn logs(node: &Node, path: &str, query: &str) -> Result<Response, Refusal> {
         container,
     } = find(node, path)?;
     let is_set = |name| last(query, name).is_some_and(|text| text != "0" && !text.eq_ignore_ascii_case("false"));
-    let (limit, seconds) = (
-        parsed::<usize>(query, "limitBytes")?,
-        parsed::<u32>(query, "sinceSeconds")?,
-    );
+    let limit = parsed::<usize>(query, "limitBytes")?;
+    let seconds = parsed::<u32>(query, "sinceSeconds")?;
     let since_time = parsed(query, "sinceTime")?.map(Timestamp::as_second);
     if limit == Some(0) || seconds == Some(0) || (seconds.is_some() && since_time.is_some()) {
         let message = "limitBytes and sinceSeconds must be above 0, and sinceSeconds excludes sinceTime";

@@ -88,6 +88,7 @@ fn plain(value: &Value, sign: char) -> String {
 }
 
 pub fn status(node: &Node, request: &Parts) -> Response {
-    let (uptime, version) = (node.started.elapsed(), sampan_api::version::kubernetes());
+    let uptime = node.started.elapsed();
+    let version = sampan_api::version::kubernetes();
     sampan_http::introspection::status("kubelet", uptime, &version, &PATHS, &request.headers).map(Body::new)
 }

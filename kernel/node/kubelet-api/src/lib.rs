@@ -90,7 +90,8 @@ impl KubeletApi {
 
     async fn serve_http(self: Arc<Self>, connection: Connection) -> io::Result<()> {
         let service = service_fn(move |request: Request<Incoming>| {
-            let (own, request) = (self.clone(), request.into_parts().0);
+            let own = self.clone();
+            let request = request.into_parts().0;
             async move {
                 let answer = own.answer(&request).await;
                 Ok::<_, Infallible>(answer.unwrap_or_else(refused))
@@ -178,7 +179,8 @@ impl KubeletApi {
     where
         F: FnOnce(&Node, &[Pod]) -> String + Send + 'static,
     {
-        let (node, pods) = (self.node.clone(), self.node.agent.running().await?);
+        let node = self.node.clone();
+        let pods = self.node.agent.running().await?;
         sampan_tasks::spawn_blocking(move || write(&node, &pods)).await.ok()
     }
 }

@@ -19,7 +19,8 @@ pub enum Entry {
 
 impl Entry {
     pub async fn find(dir: &Path, path: &str) -> Result<Entry, Refusal> {
-        let (dir, name) = (dir.to_owned(), path.to_owned());
+        let dir = dir.to_owned();
+        let name = path.to_owned();
         let found = sampan_tasks::spawn_blocking(move || open(&dir, &name)).await;
         found
             .map_err(io::Error::other)

@@ -36,8 +36,11 @@ fn add(page: &mut Page, [cpu, memory, swap]: [&'static str; 3], rows: &[Row]) {
 }
 
 pub fn text(node: &Node, pods: &[Pod]) -> String {
-    let (mut page, meter) = (Page::at(node.agent.now()), node.meter());
-    let (mut of_pods, mut of_containers, mut starts) = (Vec::new(), Vec::new(), Vec::new());
+    let mut page = Page::at(node.agent.now());
+    let meter = node.meter();
+    let mut of_pods = Vec::new();
+    let mut of_containers = Vec::new();
+    let mut starts = Vec::new();
     for pod in pods {
         let row = |labels: String, cgroup: &str| {
             let usage = node.agent.usage(&meter, &pod.uid, cgroup);
@@ -48,7 +51,8 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
                 swap: meter.swap(cgroup, &usage),
             }
         };
-        let (namespace, name) = (("namespace", &*pod.namespace), ("pod", &*pod.name));
+        let namespace = ("namespace", &*pod.namespace);
+        let name = ("pod", &*pod.name);
         of_pods.push(row(labels(&[namespace, name]), &pod.cgroup));
         for container in &pod.containers {
             let labels = labels(&[("container", &*container.name), namespace, name]);

@@ -67,7 +67,8 @@ struct Summary<'a> {
 
 /// Without `claims` the summary has only processor and memory.
 pub fn text(node: &Node, pods: &[Pod], history: &History, claims: Option<&ClaimStats>) -> String {
-    let (now, before) = (node.agent.now(), history.rates.lock().clone());
+    let now = node.agent.now();
+    let before = history.rates.lock().clone();
     let now_text = time(now);
     let mut summary = Summary {
         node,
@@ -187,7 +188,8 @@ impl<'a> Summary<'a> {
     fn machine(&mut self, details: Option<&Details<'a>>) -> stats::Node<'a> {
         let booted = proc_value("/proc/stat", "btime").unwrap_or(0) * 1000;
         let bytes = |name| proc_value("/proc/meminfo", name).map(|kibibytes| kibibytes << 10);
-        let (total, mut usage) = (self.node.memory, CgroupUsage::default());
+        let total = self.node.memory;
+        let mut usage = CgroupUsage::default();
         (usage.cpu_micros, usage.memory) = machine::usage();
         usage.memory_with_caches = bytes("MemFree:").map(|free| total.saturating_sub(free));
         usage.anonymous = bytes("AnonPages:");
@@ -270,7 +272,8 @@ impl<'a> Summary<'a> {
 impl<'a> Details<'a> {
     /// Returns the figures of the node's disk with the use of these directories, once all have been measured.
     fn directories(&self, dirs: &[PathBuf]) -> Option<stats::Disk<'a>> {
-        let (mut bytes, mut inodes) = (0_u64, 0_u64);
+        let mut bytes = 0_u64;
+        let mut inodes = 0_u64;
         for dir in dirs {
             let size = self.sizes.get(dir)?;
             bytes += size.0;

@@ -82,10 +82,8 @@ impl NetworkMetrics {
             exposition.add("sampan_service_connections_total", help, labels, Counter(*count));
         }
         for (plugin, count) in &self.failures {
-            let (help, labels) = (
-                "Failures of network plugins on this node.",
-                labels(&[("plugin", plugin)]),
-            );
+            let help = "Failures of network plugins on this node.";
+            let labels = labels(&[("plugin", plugin)]);
             exposition.add("sampan_network_plugin_failures_total", help, labels, Counter(*count));
         }
         exposition.text() + &self.data_plane

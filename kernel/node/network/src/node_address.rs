@@ -131,7 +131,8 @@ fn is_local(address: IpAddr) -> bool {
 /// Returns this machine's address toward the servers, of the family of `before`. Names come last, since the name server may
 /// be unreachable after a change of the network.
 async fn address_toward_servers(servers: &Servers, before: IpAddr) -> Option<IpAddr> {
-    let (mut known, mut names) = (Vec::new(), Vec::new());
+    let mut known = Vec::new();
+    let mut names = Vec::new();
     for server in servers.all() {
         match server.parse::<SocketAddr>() {
             Ok(address) => known.push(address),

@@ -52,12 +52,15 @@ pub fn interface_name(owner: &str) -> String {
 /// Gives the data plane the overlay's certificate, the authorities and the revocations, and their changes until the handle is
 /// dropped. Must be called within a tokio runtime.
 pub fn share_identity(data_plane: &DataPlane, credentials: &Arc<Credentials>) -> AbortOnDropHandle<()> {
-    let (data_plane, credentials) = (data_plane.clone(), credentials.clone());
+    let data_plane = data_plane.clone();
+    let credentials = credentials.clone();
     // The node's own pair also changes with the authorities.
-    let (mut own, mut authorities) = (credentials.overlay_pair.subscribe(), credentials.pairs());
+    let mut own = credentials.overlay_pair.subscribe();
+    let mut authorities = credentials.pairs();
     let mut revocations = credentials.revocations();
     let share = move || {
-        let (mut changes, own) = (Changes::default(), credentials.overlay_pair.borrow().clone());
+        let mut changes = Changes::default();
+        let own = credentials.overlay_pair.borrow().clone();
         if let Some(own) = own {
             changes.set::<Identity>(&(), Some(&(credentials.authority_pem(), own.into())));
         }
@@ -183,7 +186,8 @@ pub fn status(data_plane: &DataPlane, interface: &str) -> OverlayStatus {
 /// Returns the peers for users. Linux does not know for which peer the device has dropped a packet, so each peer has the
 /// device's number. Blocks.
 pub fn peers(data_plane: &DataPlane, interface: &str) -> Vec<PeerStatus> {
-    let (mut peers, dropped) = (data_plane.overlay().peers, dropped_by(interface));
+    let mut peers = data_plane.overlay().peers;
+    let dropped = dropped_by(interface);
     for peer in &mut peers {
         peer.drops.add(Reason::QueueFull, dropped);
     }

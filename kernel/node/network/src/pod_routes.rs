@@ -52,7 +52,8 @@ impl PodRoutes {
         self.due.take_if(|due| *due <= Instant::now())?;
         let read = |file: &str| fs::read_to_string(format!("/proc/thread-self/net/{file}"));
         let routed = routed(&read("route").ok()?, &read("ipv6_route").unwrap_or_default());
-        let (earlier, mut checked) = (std::mem::take(&mut self.suspects), Checked::default());
+        let earlier = std::mem::take(&mut self.suspects);
+        let mut checked = Checked::default();
         for pod in pods.filter(|pod| pod.addresses.iter().any(|address| !routed.contains(&address))) {
             let since = earlier.get(&pod.uid).copied().unwrap_or_else(Instant::now);
             self.suspects.insert(pod.uid.clone(), since);

@@ -62,7 +62,8 @@ impl Assignments {
         plugins.sort_by_key(|(mode, _)| *mode == Mode::Shadow);
         for (mode, plugin) in plugins {
             let loaded = plugin.code.initialized().then(|| plugin.clone());
-            let (slots, slot) = (all.slots.entry(plugin.spec.world).or_default(), &plugin.spec.slot);
+            let slots = all.slots.entry(plugin.spec.world).or_default();
+            let slot = &plugin.spec.slot;
             if mode == Mode::Shadow {
                 if let Some(assignment) = slots.get_mut(slot) {
                     assignment.shadow = loaded;

@@ -237,7 +237,8 @@ impl PluginHost {
             if !is_wanted || plugin.code.initialized() || plugin.is_given_up() {
                 *loading = None;
             } else if loading.is_none() {
-                let (end, load) = (self.end.clone(), self.clone().load_and_publish(plugin.clone()));
+                let end = self.end.clone();
+                let load = self.clone().load_and_publish(plugin.clone());
                 let task = spawn_loop(async move { end.run_until_cancelled(load).await.unwrap_or(()) });
                 *loading = Some(AbortOnDropHandle::new(task));
             }

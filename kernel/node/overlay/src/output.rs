@@ -116,7 +116,8 @@ pub(crate) struct Device {
 
 impl Device {
     pub fn new(tun: Tun, has_thread: bool) -> io::Result<Self> {
-        let (tun, refused) = (Arc::new(tun), Arc::new(AtomicU64::new(0)));
+        let tun = Arc::new(tun);
+        let refused = Arc::new(AtomicU64::new(0));
         let direct = Device {
             tun: tun.clone(),
             refused: refused.clone(),

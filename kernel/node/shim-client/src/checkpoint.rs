@@ -65,7 +65,8 @@ pub struct Source {
 pub fn write(source: &Source, criu: Command, dir: &Path, deadline: Instant) -> Result<PathBuf, CheckpointError> {
     private_dir(dir)?;
     let _lock = remove_unfinished(dir)?;
-    let (parts, now) = (dir.join(UNFINISHED), Timestamp::now());
+    let parts = dir.join(UNFINISHED);
+    let now = Timestamp::now();
     let path = dir.join(format!(
         "checkpoint-{}_{}-{}-{now:.0}.tar",
         source.pod, source.namespace, source.name
@@ -106,7 +107,8 @@ fn dump(source: &Source, mut criu: Command, parts: &Path) -> Result<(), Checkpoi
         return Ok(());
     }
     let log = fs::read(parts.join("dump.log")).unwrap_or(output.stderr);
-    let (log, status) = (String::from_utf8_lossy(&log), output.status.to_string());
+    let log = String::from_utf8_lossy(&log);
+    let status = output.status.to_string();
     let errors = log.lines().filter_map(|line| line.get(line.find("Error")?..)).take(5);
     Err(CheckpointError::Criu(
         Vec::from_iter(errors.chain([status.as_str()])).join("; "),

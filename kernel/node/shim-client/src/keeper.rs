@@ -108,7 +108,8 @@ impl Connection {
     async fn run(self, mut stream: UnixStream, mut queue: mpsc::UnboundedReceiver<QueuedCall>) {
         let (reader, mut writer) = stream.split();
         let read = async {
-            let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
+            let mut reader = BufReader::new(reader);
+            let mut line = Vec::new();
             while let Ok(true) = read_line(&mut reader, &mut line).await {
                 match serde_json::from_slice(&std::mem::take(&mut line)) {
                     Ok(message) => _ = self.take(message),
@@ -155,7 +156,8 @@ impl Connection {
                 pod.notify(ShimEvent::Event(event));
             }
             Message::Activity { pod, activity } => {
-                let (pod, wakes) = (pods.get_mut(&pod)?, activity.wakes);
+                let pod = pods.get_mut(&pod)?;
+                let wakes = activity.wakes;
                 if let Some(before) = pod.activity.replace(activity) {
                     self.wakes
                         .fetch_add(wakes.saturating_sub(before.wakes), Ordering::Relaxed);

@@ -67,7 +67,8 @@ pub async fn launch_keeper(
     network: Option<fs::File>,
 ) -> Result<ShimInfo, LaunchError> {
     prepare(dir, spec).await?;
-    let (dir, cache) = (dir.to_owned(), cache.to_owned());
+    let dir = dir.to_owned();
+    let cache = cache.to_owned();
     execute(
         binary,
         move |binary| sampan_keeper::command(binary, &dir, &cache),
@@ -77,7 +78,8 @@ pub async fn launch_keeper(
 }
 
 async fn prepare(dir: &Path, spec: &PodSpec) -> Result<(), LaunchError> {
-    let (place, spec) = (dir.to_owned(), spec.clone());
+    let place = dir.to_owned();
+    let spec = spec.clone();
     let written = spawn_blocking(move || write_spec(&place, &spec)).await;
     written
         .unwrap_or_else(|error| Err(error.into()))

@@ -111,7 +111,8 @@ impl Reader {
                 return Ok(flush(&mut out, sink));
             }
             // A slow receiver may be several files behind. If its file is gone, all others are newer.
-            let (read, mut files) = (identity(reader.get_ref())?, files(&self.path)?);
+            let read = identity(reader.get_ref())?;
+            let mut files = files(&self.path)?;
             let at = files.iter().position(|file| identity(file).ok() == Some(read));
             self.newest = files.drain(at.map_or(0, |at| at + 1)..).next().map(BufReader::new);
         }
@@ -130,12 +131,10 @@ impl Reader {
     fn render(&mut self, line: &[u8]) -> Option<Vec<u8>> {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let mut parts = line.splitn(4, |byte| *byte == b' ');
-        let (time, _stream, tag, text) = (
-            parts.next()?,
-            parts.next()?,
-            parts.next()?,
-            parts.next().unwrap_or_default(),
-        );
+        let time = parts.next()?;
+        let _stream = parts.next()?;
+        let tag = parts.next()?;
+        let text = parts.next().unwrap_or_default();
         let time = std::str::from_utf8(time).ok()?;
         if let Some(since) = self.wanted.since
             && time.parse::<Timestamp>().is_ok_and(|time| time < since)

@@ -205,10 +205,12 @@ fn stamp(nanos: u64, out: &mut Vec<u8>) {
 
 /// Converts a Unix time to year, month and day, and to hour, minute and second, in UTC.
 fn date_and_time(seconds: u64) -> ([u64; 3], [u64; 3]) {
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
+    let days = seconds / 86_400;
+    let second = seconds % 86_400;
     // Days since 1 March of year 0, in eras of 400 years; a year begins in March, so that a leap day is its last.
     let days = days + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
+    let era = days / 146_097;
+    let day_of_era = days % 146_097;
     let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month = (5 * day_of_year + 2) / 153;

@@ -116,7 +116,8 @@ impl<'a> HookChannel<'a> {
 
     /// Runs the hooks up to `createContainer`, and returns in the node's namespaces.
     fn create(&self, pid: i32) -> Result<(), SetupError> {
-        let (node, container) = (Namespaces::of(self.hooks.node_pid.cast_signed())?, Namespaces::of(pid)?);
+        let node = Namespaces::of(self.hooks.node_pid.cast_signed())?;
+        let container = Namespaces::of(pid)?;
         node.enter()?;
         self.write_config()
             .doing(|| "cannot write config.json for hooks".to_owned())?;
@@ -150,7 +151,8 @@ impl<'a> HookChannel<'a> {
             HookStage::Poststop => ("stopped", false),
             _ => ("creating", true),
         };
-        let (id, bundle) = (&self.hooks.id, self.bundle.to_string_lossy());
+        let id = &self.hooks.id;
+        let bundle = self.bundle.to_string_lossy();
         let state = json!({"ociVersion": OCI_VERSION, "id": id, "status": status, "pid": pid, "bundle": bundle});
         for hook in self.hooks.list.iter().filter(|hook| hook.stage == stage) {
             match program::run(hook, &state.to_string()).doing(|| format!("the hook {} of a device", hook.path)) {

@@ -48,7 +48,8 @@ pub fn claim(pods: &Path, uid: &str, count: u32, etc: &Path) -> Result<u32, Rang
     let failed = |error| RangeError::Io(pods.to_owned(), error);
     let lock = fs::File::open(pods).map_err(failed)?;
     lock.lock().map_err(failed)?;
-    let (mut before, mut taken) = (None, Vec::<Range<u64>>::new());
+    let mut before = None;
+    let mut taken = Vec::<Range<u64>>::new();
     for entry in fs::read_dir(pods).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         // A power failure may empty the file, but it also ends the pod's processes. No file of a volume has these ids.
@@ -64,8 +65,9 @@ pub fn claim(pods: &Path, uid: &str, count: u32, etc: &Path) -> Result<u32, Rang
         let overlaps = |other: &Range<u64>| other.start < first + size && *first < other.end;
         ids.contains(first) && first + size <= ids.end && !reserved.iter().chain(&taken).any(overlaps)
     };
+    let ranges = (ids.end - ids.start) / size;
     // A random start keeps the pods of several nodes on one machine apart, almost always.
-    let (ranges, start) = ((ids.end - ids.start) / size, RandomState::new().hash_one(uid) % SIZE);
+    let start = RandomState::new().hash_one(uid) % SIZE;
     let all = (0..ranges).map(|step| ids.start + (start + step) % ranges * size);
     let first = before.into_iter().chain(all).find(is_free);
     let first = first
@@ -102,7 +104,8 @@ impl Pool {
         let passwd = read(&etc.join("passwd"))?;
         let entry = passwd.lines().find(|line| line.split(':').next() == Some(OWNER));
         let number = entry.and_then(|line| line.split(':').nth(2));
-        let (mut own, mut reserved) = ([Vec::new(), Vec::new()], Vec::new());
+        let mut own = [Vec::new(), Vec::new()];
+        let mut reserved = Vec::new();
         for (name, own) in ["subuid", "subgid"].into_iter().zip(&mut own) {
             let text = read(&etc.join(name))?;
             let lines = text.trim_start_matches('\u{feff}').lines();

@@ -61,7 +61,8 @@ pub(crate) fn reset_for_pod() {
 
 fn set_limit(resource: Resource, soft: u64, hard: u64) {
     let set = |hard: u64| {
-        let (current, maximum) = (Some(soft.min(hard)), Some(hard));
+        let current = Some(soft.min(hard));
+        let maximum = Some(hard);
         setrlimit(resource, Rlimit { current, maximum })
     };
     // Raising a hard limit needs CAP_SYS_RESOURCE.

@@ -74,7 +74,9 @@ impl Root {
             let names = path.rsplit('/').filter(|name| !matches!(*name, "" | "."));
             names.map(str::to_owned).collect()
         };
-        let (mut walked, mut left, mut links) = (String::new(), reversed(path), 0);
+        let mut walked = String::new();
+        let mut left = reversed(path);
+        let mut links = 0;
         while let Some(name) = left.pop() {
             let next = format!("{walked}/{name}");
             if matches!(self.find(&next), Err(Errno::NOENT)) {

@@ -145,7 +145,8 @@ pub fn limit_bounding_set(mask: u64) -> Result<(), SetupError> {
 /// As `become_user`, for a process that has limited its bounding set.
 pub fn switch_user(user: &User, mask: u64, until_exec: CapabilitySet) -> Result<(), SetupError> {
     let groups: Vec<Gid> = user.additional_gids.iter().map(|gid| Gid::from_raw(*gid)).collect();
-    let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
+    let uid = Uid::from_raw(user.uid);
+    let gid = Gid::from_raw(user.gid);
     thread::set_thread_groups(&groups).doing(|| "cannot set the supplementary groups".to_owned())?;
     thread::set_thread_res_gid(gid, gid, gid).doing(|| format!("cannot become group {}", user.gid))?;
     thread::set_thread_res_uid(uid, uid, uid).doing(|| format!("cannot become user {}", user.uid))?;

@@ -17,7 +17,8 @@ pub fn own_arguments() -> Option<(u64, usize)> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(45);
     let mut addresses = fields.map_while(|field| field.parse::<u64>().ok());
-    let (start, end) = (addresses.next()?, addresses.next()?);
+    let start = addresses.next()?;
+    let end = addresses.next()?;
     Some((start, usize::try_from(end.checked_sub(start)?).ok()?))
 }
 

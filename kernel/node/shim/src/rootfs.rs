@@ -161,7 +161,8 @@ fn mount_overlay(layers: &Layers<'_>, privileged: bool, users: Option<&UserNames
         .iter()
         .map(|path| users.map_or_else(|| open_layer(path), |users| idmapped::cover_layer(path, users)))
         .collect::<Result<Vec<_>, _>>()?;
-    let (upper, work) = (make(layers.upper)?, make(layers.work)?);
+    let upper = make(layers.upper)?;
+    let work = make(layers.work)?;
     if let Some(id) = users.map(UserNamespace::first_id) {
         // The writable layer ends with the container, so it has the node's ids and needs no map.
         chown(layers.upper, Some(id), Some(id)).doing(|| "cannot give the writable layer to the pod".to_owned())?;

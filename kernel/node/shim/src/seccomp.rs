@@ -124,7 +124,8 @@ fn search<V>(ranges: &[(u32, V)], program: &dyn Fn(&V) -> Vec<Step>) -> Vec<Step
         [(_, verdict)] => program(verdict),
         _ => {
             let (lower, upper) = ranges.split_at(ranges.len() / 2);
-            let (below, above) = (search(lower, program), search(upper, program));
+            let below = search(lower, program);
+            let above = search(upper, program);
             let is_upper = |yes, no| step(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, upper[0].0, yes, no);
             // A conditional jump reaches only 255 instructions.
             let mut steps = match u8::try_from(below.len()) {
@@ -139,7 +140,8 @@ fn search<V>(ranges: &[(u32, V)], program: &dyn Fn(&V) -> Vec<Step>) -> Vec<Step
 }
 
 fn verdict_program(verdict: Verdict) -> Vec<Step> {
-    let (allow, deny) = (answer(libc::SECCOMP_RET_ALLOW), refuse(libc::EPERM));
+    let allow = answer(libc::SECCOMP_RET_ALLOW);
+    let deny = refuse(libc::EPERM);
     let load = load(ARGUMENT);
     match verdict {
         Verdict::Allow => vec![allow],

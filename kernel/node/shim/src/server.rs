@@ -65,7 +65,8 @@ impl Source {
     }
 
     fn decode(data: epoll::EventData) -> Source {
-        let (kind, number) = (data.u64() >> 32, data.u64() as u32);
+        let kind = data.u64() >> 32;
+        let number = data.u64() as u32;
         match kind {
             0 => Source::Listener,
             1 => Source::Signals,
@@ -270,7 +271,8 @@ impl Server {
             let Ok(Some(status)) = waitid(WaitId::Pid(id), WaitIdOptions::EXITED | WaitIdOptions::NOHANG) else {
                 return;
             };
-            let (code, signal) = (status.exit_status(), status.terminating_signal());
+            let code = status.exit_status();
+            let signal = status.terminating_signal();
             match number {
                 Some(number) => self.ended(number, code, signal),
                 None => {
@@ -290,7 +292,8 @@ impl Server {
         if container.launched() != Some(true) {
             return;
         }
-        let (state, warnings) = (container.state.clone(), std::mem::take(&mut container.warnings));
+        let state = container.state.clone();
+        let warnings = std::mem::take(&mut container.warnings);
         if let Some((peer, id)) = container.waiting.take() {
             self.reply(
                 peer,

@@ -398,7 +398,8 @@ fn change_mount(mount: BorrowedFd<'_>, attr: MountAttr, recursive: bool) -> io::
     let flags = libc::AT_EMPTY_PATH | if recursive { libc::AT_RECURSIVE } else { 0 };
     // SAFETY: the path is an empty C string and the structure lives across the call, its size is given.
     let done = unsafe {
-        let (path, size) = (c"".as_ptr(), mem::size_of::<MountAttr>());
+        let path = c"".as_ptr();
+        let size = mem::size_of::<MountAttr>();
         libc::syscall(
             libc::SYS_mount_setattr,
             mount.as_raw_fd(),

@@ -114,7 +114,8 @@ pub fn serve(main: Main) -> ExitCode {
 /// Waits for a request. Returns `None` once the other end is closed.
 fn receive(socket: BorrowedFd<'_>) -> io::Result<Option<Request>> {
     while poll(&mut [PollFd::new(&socket, PollFlags::IN)], None) == Err(Errno::INTR) {}
-    let (mut path, mut passed) = (vec![0; MAX_PATH], Vec::new());
+    let mut path = vec![0; MAX_PATH];
+    let mut passed = Vec::new();
     let length = descriptors::receive(socket, &mut path, &mut passed)?;
     if length == 0 {
         return Ok(None);

@@ -39,7 +39,8 @@ struct Access {
 
 impl Storage {
     pub fn browse(self: &Arc<Self>, request: rpc::BrowseVolumeRequest) -> Responses<rpc::BrowseVolumeResponse> {
-        let (claim, path) = (request.claim.unwrap_or_default(), request.path);
+        let claim = request.claim.unwrap_or_default();
+        let path = request.path;
         respond(|responder| {
             self.clone().with_volume(claim, move |_, access| {
                 browse(&access.root, &path, responder)
@@ -64,7 +65,8 @@ impl Storage {
         mut requests: Streaming<rpc::ImportVolumeRequest>,
     ) -> Result<rpc::ImportVolumeResponse, ApiError> {
         let mut first = requests.message().await?.unwrap_or_default();
-        let (claim, replace) = (first.claim.take().unwrap_or_default(), first.replace);
+        let claim = first.claim.take().unwrap_or_default();
+        let replace = first.replace;
         let data = RequestReader::new(first, requests, |request| request.data);
         let work = self.clone().with_volume(claim, move |storage, access| {
             let entry = storage.store.lock(&access.volume)?;

@@ -34,7 +34,8 @@ pub struct ClaimedVolume {
 impl ClaimedVolume {
     /// Stores the record for the volume `name` in a pod's directory of volumes. That of a local volume outlasts a power cut.
     pub(crate) fn write(&self, dir: &Path, name: &str) -> io::Result<()> {
-        let (path, text) = (file(dir, name)?, serde_json::to_vec(self)?);
+        let path = file(dir, name)?;
+        let text = serde_json::to_vec(self)?;
         if fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());
         }

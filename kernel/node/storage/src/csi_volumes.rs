@@ -21,7 +21,8 @@ pub fn config(config: &StorageConfig) -> CsiConfig {
 }
 
 fn identity(pod: &Pod) -> PodIdentity {
-    let (meta, spec) = (&pod.metadata, pod.spec.as_ref());
+    let meta = &pod.metadata;
+    let spec = pod.spec.as_ref();
     let account = spec.and_then(|spec| spec.service_account_name.as_deref());
     PodIdentity {
         namespace: meta.namespace.clone().unwrap_or_default(),

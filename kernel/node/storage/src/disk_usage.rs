@@ -18,7 +18,8 @@ pub struct DiskUsage {
 /// Measures a directory without its mounts. Blocks. Containers may change everything there meanwhile, so no link is
 /// followed, and the memory that this takes does not depend on the number of files.
 pub fn disk_usage(dir: &Path) -> DiskUsage {
-    let (mut total, mut inodes) = (0, 0);
+    let mut total = 0;
+    let mut inodes = 0;
     let mut open: Vec<Dir> = open_dir(CWD, dir, ResolveFlags::empty()).into_iter().collect();
     loop {
         let depth = open.len();

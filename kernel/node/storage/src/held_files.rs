@@ -11,9 +11,11 @@ pub type HeldFiles = BTreeMap<String, u64>;
 
 /// Measures the files of the pod with this uid. Claims, host paths and volumes in memory are left out. Blocks.
 pub fn held_files(processes: &[i32], uid: &str) -> HeldFiles {
-    let (mut held, mut seen) = (HeldFiles::new(), HashSet::new());
+    let mut held = HeldFiles::new();
+    let mut seen = HashSet::new();
     for process in processes {
-        let (dir, mut mounts) = (PathBuf::from(format!("/proc/{process}")), None);
+        let dir = PathBuf::from(format!("/proc/{process}"));
+        let mut mounts = None;
         for entry in fs::read_dir(dir.join("fd")).into_iter().flatten().flatten() {
             if !fs::read_link(entry.path()).is_ok_and(|target| target.as_os_str().as_bytes().ends_with(b" (deleted)")) {
                 continue;

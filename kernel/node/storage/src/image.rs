@@ -65,7 +65,8 @@ impl ImageFile {
     }
 
     pub fn mount(&self, image: &Image, at: &Path, flags: MountFlags) -> io::Result<()> {
-        let (device, kind) = (LoopDevice::of(&self.0)?, &image.file_system);
+        let device = LoopDevice::of(&self.0)?;
+        let kind = &image.file_system;
         // A copy has the UUID of its source.
         let options = match kind.as_str() {
             "xfs" => c"nouuid",
@@ -109,7 +110,8 @@ impl ImageFile {
 
     /// Copies the image as of one moment. Writers of a mounted image wait meanwhile.
     pub fn copy(&self, mounted_at: Option<&Path>, target: &ImageFile) -> io::Result<()> {
-        let (from, to) = (File::open(&self.0)?, target.create()?);
+        let from = File::open(&self.0)?;
+        let to = target.create()?;
         let root = mounted_at.map(File::open).transpose()?;
         root.iter().try_for_each(ioctl::freeze)?;
         let copied = rustix::fs::ioctl_ficlone(&to, &from).or_else(|_| copy_sparse(&from, &to));

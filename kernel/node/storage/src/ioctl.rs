@@ -114,7 +114,8 @@ impl LoopDevice {
             if !entry.path().join("loop").exists() {
                 continue;
             }
-            let (path, mut info) = (Path::new("/dev").join(entry.file_name()), LoopInfo::default());
+            let path = Path::new("/dev").join(entry.file_name());
+            let mut info = LoopInfo::default();
             // SAFETY: the call writes one `loop_info64`.
             let opened =
                 File::open(&path).and_then(|file| unsafe { ioctl(&file, LOOP_GET_STATUS64, &mut info) }.map(|_| file));
@@ -239,7 +240,8 @@ pub fn set_project(dir: &File, project: u32) -> io::Result<()> {
 /// # Safety
 /// The command must access no more memory than one `T`.
 unsafe fn quotactl<T>(file: &File, command: u32, project: u32, argument: &mut T) -> io::Result<()> {
-    let (command, argument) = (command << 8 | PRJQUOTA, std::ptr::from_mut(argument));
+    let command = command << 8 | PRJQUOTA;
+    let argument = std::ptr::from_mut(argument);
     // SAFETY: the descriptor is open, and the caller vouches for the argument.
     match unsafe { libc::syscall(libc::SYS_quotactl_fd, file.as_raw_fd(), command, project, argument) } {
         -1 => Err(io::Error::last_os_error()),

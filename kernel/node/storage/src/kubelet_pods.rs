@@ -60,7 +60,8 @@ impl KubeletPods {
     }
 
     pub fn show(&self, uid: &OsStr) -> io::Result<()> {
-        let (shown, records) = (self.dir.join(uid), self.pods_dir.join(uid).join("volumes"));
+        let shown = self.dir.join(uid);
+        let records = self.pods_dir.join(uid).join("volumes");
         create_dir(&shown)?;
         let claims = ClaimedVolume::all(&records);
         let mounted = claims.iter().try_for_each(|claim| self.mount(claim, &shown));

@@ -107,10 +107,8 @@ impl Storage {
             )));
         }
 
-        let (incoming, dir) = (
-            self.volumes_dir.join(format!("{INCOMING}{name}")),
-            self.volumes_dir.join(name),
-        );
+        let incoming = self.volumes_dir.join(format!("{INCOMING}{name}"));
+        let dir = self.volumes_dir.join(name);
         remove(&incoming)?;
         // A copy that fills the disk would cause I/O errors in all sparse images.
         if bytes > self.store.free_bytes()? {

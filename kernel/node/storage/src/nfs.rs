@@ -42,10 +42,8 @@ impl NfsMounts {
         if !is_uid(uid) || !is_uid(volume) {
             return Err(io::Error::other("its name is not a DNS label"));
         }
-        let (at, link) = (
-            std::path::absolute(self.dir.join(format!("{uid}.{volume}")))?,
-            self.link(uid, volume),
-        );
+        let at = std::path::absolute(self.dir.join(format!("{uid}.{volume}")))?;
+        let link = self.link(uid, volume);
         if !link.is_symlink() {
             link.parent().map_or(Ok(()), fs::create_dir_all)?;
             symlink(&at, link)?;

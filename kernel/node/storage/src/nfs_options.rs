@@ -29,7 +29,10 @@ pub struct KernelOptions {
 
 /// Of options that contradict each other, the last counts.
 pub fn for_kernel(options: &[String], mut flags: MountFlags) -> KernelOptions {
-    let (mut rest, mut version, mut minor, mut is_ipv6) = (Vec::new(), None, None, None);
+    let mut rest = Vec::new();
+    let mut version = None;
+    let mut minor = None;
+    let mut is_ipv6 = None;
     for option in options.iter().map(String::as_str) {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         if let Some((flag, on, _)) = FLAGS.iter().find(|(_, on, off)| [*on, *off].contains(&option)) {

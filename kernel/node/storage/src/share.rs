@@ -42,10 +42,8 @@ pub fn mount(staging: &Staging, volume: &str, at: &Path, log: &Path, cgroup: &Ru
 
 /// The kernel resolves no names, and takes the server's address as an option: see nfs(5).
 fn mount_nfs(nfs: &Nfs, at: &Path, flags: MountFlags) -> io::Result<()> {
-    let (host, source) = (
-        nfs.server.trim_matches(['[', ']']),
-        format!("{}:{}", nfs.server, nfs.path),
-    );
+    let host = nfs.server.trim_matches(['[', ']']);
+    let source = format!("{}:{}", nfs.server, nfs.path);
     let failed = |why: &dyn std::fmt::Display| io::Error::other(format!("cannot mount {source} by NFS: {why}"));
     let options = nfs_options::for_kernel(&nfs.options, flags);
     let mut addresses = (host, 0).to_socket_addrs().map_err(|error| failed(&error))?;

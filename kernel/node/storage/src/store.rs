@@ -191,10 +191,8 @@ impl Store {
             return Vec::new();
         };
         let has_file = |name: &String| {
-            let (path, flags) = (
-                format!("{name}/{file}"),
-                OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-            );
+            let path = format!("{name}/{file}");
+            let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             match openat2(&root, path, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
                 Ok(_) => true,
                 // The file is a mount point, or the entry's directory is one.

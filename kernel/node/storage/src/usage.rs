@@ -51,7 +51,8 @@ impl DirectorySizes {
             sampan_tasks::spawn_blocking(move || {
                 for dir in due {
                     let DiskUsage { bytes, inodes } = disk_usage(&dir);
-                    let (used, at) = (Some((bytes, inodes)), Some(Instant::now()));
+                    let used = Some((bytes, inodes));
+                    let at = Some(Instant::now());
                     sizes.lock().insert(dir, Measurement { used, at });
                 }
             });

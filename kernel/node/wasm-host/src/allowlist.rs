@@ -95,7 +95,8 @@ impl Access {
     /// `protocol` is `tcp` or `udp`.
     pub fn may_send(&self, protocol: &str, to: SocketAddr) -> bool {
         let address = to.ip().to_canonical();
-        let (literal, resolved) = (address.to_string(), self.resolved.lock());
+        let literal = address.to_string();
+        let resolved = self.resolved.lock();
         let allowed = self.allowlist.each_has(|pattern| {
             let names = resolved.iter().filter(|entry| entry.0 == address);
             let mut hosts = std::iter::once(&literal).chain(names.map(|entry| &entry.1));

@@ -172,7 +172,9 @@ impl Pool {
     }
 
     fn config(self) -> PoolingAllocationConfig {
-        let (mut pool, instances, total) = (PoolingAllocationConfig::new(), self.instances, self.total());
+        let mut pool = PoolingAllocationConfig::new();
+        let instances = self.instances;
+        let total = self.total();
         pool.total_component_instances(instances)
             .total_core_instances(instances * 32 * self.each.memories)
             .total_gc_heaps(instances)
@@ -297,7 +299,8 @@ impl HostEngine {
 
     /// Returns true if the workload's code is in the cache, and marks it as used.
     pub fn has(&self, digest: &str) -> bool {
-        let (cache, engine) = (&self.cache, &self.engine);
+        let cache = &self.cache;
+        let engine = &self.engine;
         cache.cached::<Component>(engine, digest).is_some() || cache.cached::<Module>(engine, digest).is_some()
     }
 

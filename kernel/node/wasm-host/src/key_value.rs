@@ -120,7 +120,8 @@ impl Bucket {
     }
 
     pub async fn get_many(&self, keys: Vec<String>) -> Result<Vec<Change>, Error> {
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for key in keys {
             let value = self.get(key.clone()).await?;
             bytes += value.as_ref().map_or(0, Vec::len);
@@ -148,7 +149,9 @@ impl Bucket {
     }
 
     pub async fn all_keys(&self) -> Result<Vec<String>, Error> {
-        let (mut all, mut bytes, mut cursor) = (Vec::new(), 0, Some(0));
+        let mut all = Vec::new();
+        let mut bytes = 0;
+        let mut cursor = Some(0);
         while cursor.is_some() {
             let (keys, next) = self.keys(cursor).await?;
             bytes += keys.iter().map(|key| key.len() + size_of::<String>()).sum::<usize>();

@@ -29,10 +29,8 @@ impl Mount {
         let Some(volume) = &self.volume else {
             return Ok(open(&self.host, flags, Mode::empty())?);
         };
-        let (root, part) = (
-            open(volume, flags, Mode::empty())?,
-            self.host.strip_prefix(volume)?.join("."),
-        );
+        let root = open(volume, flags, Mode::empty())?;
+        let part = self.host.strip_prefix(volume)?.join(".");
         let within = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
         Ok(openat2(root, part, flags, Mode::empty(), within)?)
     }

@@ -89,7 +89,8 @@ pub struct Program {
 
 impl Program {
     pub(crate) fn new(engine: &Arc<HostEngine>, component: &Component) -> Result<Self, WorkloadError> {
-        let (ty, wasmtime) = (component.component_type(), engine.engine());
+        let ty = component.component_type();
+        let wasmtime = engine.engine();
         let entry = Entry::of(&ty.exports(wasmtime).map(|(name, _)| name).collect::<Vec<_>>())?;
         let link = || (engine.linkers.component)(component, engine.pool().purpose);
         let pre = engine.link_ahead(component).map_or_else(link, Ok);

@@ -64,7 +64,8 @@ impl CountsFile {
     pub fn create(path: &Path) -> Option<Self> {
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);
-        let (file, counts) = (Arc::new(file.ok()?), [0; COUNTERS]);
+        let file = Arc::new(file.ok()?);
+        let counts = [0; COUNTERS];
         let written = Mutex::new(write(&file, counts).then_some(counts));
         Some(CountsFile {
             earlier: counts,

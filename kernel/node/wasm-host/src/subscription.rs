@@ -120,7 +120,8 @@ impl Subscriber {
 
 /// Sends the commands of a connection. It never returns, which would stop a handler: the reader notices a failure too.
 async fn write(mut writer: impl AsyncWrite + Unpin, first: Vec<u8>, mut stopped: watch::Receiver<()>) -> Infallible {
-    let (mut command, mut is_last) = (first, false);
+    let mut command = first;
+    let mut is_last = false;
     while writer.write_all(&command).await.is_ok() && writer.flush().await.is_ok() && !is_last {
         is_last = timeout(PING_INTERVAL, stopped.changed()).await.is_ok();
         command = cmd(if is_last { "UNSUBSCRIBE" } else { "PING" }).get_packed_command();

@@ -114,7 +114,8 @@ impl<'a> Outline<'a> {
             preamble_bytes: HEADER_BYTES,
             ..Outline::default()
         };
-        let (mut depth, mut in_preamble) = (0, true);
+        let mut depth = 0;
+        let mut in_preamble = true;
         for payload in Parser::new(0).parse_all(bytes) {
             match payload? {
                 Payload::Version { .. } => {

@@ -121,7 +121,9 @@ pub fn note_session(start: &rpc::ExecStart, subresource: &str) {
             query.extend_pairs(command.tty.then_some(("tty", "true")));
             query.extend_pairs(command.args.iter().map(|word| ("command", word)));
         }
-        let (namespace, pod, query) = (cut(&start.namespace), cut(&start.pod), query.finish());
+        let namespace = cut(&start.namespace);
+        let pod = cut(&start.pod);
+        let query = query.finish();
         let mut url = format!("/api/v1/namespaces/{namespace}/pods/{pod}/{subresource}?{query}");
         if url.len() > MAX_SESSION_BYTES {
             url.truncate(url.floor_char_boundary(MAX_SESSION_BYTES));
@@ -198,7 +200,8 @@ impl<'a> Recording<'a> {
 
     /// Writes the line of an action or of the call as a whole, if the policy asks for it.
     fn write(&self, id: &str, action: Option<&(Check, Bodies)>) {
-        let (check, path) = (action.map(|(check, _)| check), Value::from(cut(&self.call.path)));
+        let check = action.map(|(check, _)| check);
+        let path = Value::from(cut(&self.call.path));
         let method = cut(self.call.path.rsplit('/').next().unwrap_or_default()).to_lowercase();
         let (verb, target) = check.map_or((&method, &path), |check| (&check.verb, &check.target));
         let Some(policy) = &self.log.policy else {
@@ -269,7 +272,8 @@ impl Drop for Recording<'_> {
         let user = self.call.user.as_ref();
         let is_own = user.is_some_and(|who| who.node().or(who.server()).is_some()) && self.call.impersonated.is_none();
         let is_refused = matches!(self.code, Code::PermissionDenied | Code::Unauthenticated);
-        let (id, checks) = (random_id(), &self.notes.checks);
+        let id = random_id();
+        let checks = &self.notes.checks;
         let omits_allowed = is_own && !is_refused && self.log.policy.is_none();
         if checks.is_empty() && (is_refused || !is_own) {
             self.write(&id, None);

@@ -220,7 +220,8 @@ impl Rule {
 
 impl GroupResources {
     fn matches(&self, target: &Value) -> bool {
-        let (resource, subresource) = (target["resource"].text(), target["subresource"].text());
+        let resource = target["resource"].text();
+        let subresource = target["subresource"].text();
         let fits = |pattern: &str, name: &str| pattern == "*" || pattern == name;
         let names_it = |pattern: &String| match pattern.split_once('/') {
             Some((first, second)) => fits(first, resource) && fits(second, subresource),

@@ -126,7 +126,8 @@ impl Authenticator {
 
     /// Returns the user of a token, and those of the audiences that it is meant for. Without any, it must be meant for the API.
     pub async fn verify(&self, text: &str, audiences: &[String]) -> Result<(Identity, Vec<String>), TokenError> {
-        let (known, now) = (self.parsed.lock().get(text).cloned(), clock::now_millis());
+        let known = self.parsed.lock().get(text).cloned();
+        let now = clock::now_millis();
         let token = known.clone().map_or_else(|| Jwt::parse(text).map(Arc::new), Ok)?;
         let mut audiences: Vec<String> = if audiences.is_empty() {
             self.accounts.issuers().map(str::to_owned).collect()

@@ -104,7 +104,8 @@ struct Extra {
 }
 
 fn wrong(field: impl Display, message: impl Display) -> ConfigError {
-    let (field, message) = (field.to_string(), message.to_string());
+    let field = field.to_string();
+    let message = message.to_string();
     ConfigError { field, message }
 }
 
@@ -199,7 +200,8 @@ impl Issuer {
 
 impl Provider {
     fn users(&self) -> Result<UserMapping, ConfigError> {
-        let (mappings, username) = (&self.claim_mappings, "claimMappings.username");
+        let mappings = &self.claim_mappings;
+        let username = "claimMappings.username";
         let mut users = UserMapping {
             username: mappings.username.mapping(username, true)?,
             groups: mappings.groups.mapping("claimMappings.groups", true)?,

@@ -89,7 +89,8 @@ impl ExternalSigner {
         method: &str,
         request: Q,
     ) -> Result<R, ApiError> {
-        let (path, started) = (format!("/v1.ExternalJWTSigner/{method}"), Instant::now());
+        let path = format!("/v1.ExternalJWTSigner/{method}");
+        let started = Instant::now();
         let socket = self
             .socket
             .strip_prefix('@')

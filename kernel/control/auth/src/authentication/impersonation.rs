@@ -52,7 +52,8 @@ pub fn requested(
         for mode in modes(caller, &other) {
             let mut action = info.action();
             let (Action::Resource(ResourceAction { verb, .. }) | Action::Path { verb, .. }) = &mut action;
-            let (on_user, on_target) = (format!("impersonate:{mode}"), format!("impersonate-on:{mode}:{verb}"));
+            let on_user = format!("impersonate:{mode}");
+            let on_target = format!("impersonate-on:{mode}:{verb}");
             *verb = &on_target;
             let needed = [parts(&other, &on_user, Some(mode)), vec![action]].concat();
             if needed.iter().all(allows) {

@@ -101,7 +101,8 @@ pub fn elliptic_key(id: &str, point: &[u8]) -> Option<Value> {
     // An uncompressed point is the byte 4, then both coordinates.
     let coordinates = point.strip_prefix(&[4]).filter(|rest| matches!(rest.len(), 64 | 96))?;
     let ((x, y), bits) = (coordinates.split_at(coordinates.len() / 2), coordinates.len() * 4);
-    let (curve, algorithm) = (format!("P-{bits}"), format!("ES{bits}"));
+    let curve = format!("P-{bits}");
+    let algorithm = format!("ES{bits}");
     Some(json!({"use": "sig", "kty": "EC", "crv": curve, "alg": algorithm, "kid": id, "x": encode(x), "y": encode(y)}))
 }
 

@@ -63,7 +63,8 @@ impl Oidc {
     }
 
     async fn user(&self, token: &Jwt, now: i64) -> Result<Identity, TokenError> {
-        let (config, claims) = (&self.config, &token.claims);
+        let config = &self.config;
+        let claims = &token.claims;
         if !config.algorithms.iter().any(|name| token.header["alg"] == *name) {
             return Err(TokenError::Signature);
         }

@@ -232,8 +232,11 @@ fn check_named(who: &Identity, action: &Action<'_>, name: &str, state: &Snapshot
                 "" => "at the cluster scope".to_owned(),
                 namespace => format!("in the namespace {namespace:?}"),
             };
-            let (subject, resource) = (forbidden(on), on.with_subresource());
-            let (user, verb, group) = (&who.user, on.verb, on.group);
+            let subject = forbidden(on);
+            let resource = on.with_subresource();
+            let user = &who.user;
+            let verb = on.verb;
+            let group = on.group;
             format!("{subject}: User {user:?} cannot {verb} resource {resource:?} in API group {group:?} {scope}{why}")
         }
     };
@@ -243,7 +246,8 @@ fn check_named(who: &Identity, action: &Action<'_>, name: &str, state: &Snapshot
 /// Returns the condition that a user may do an action.
 fn still_allowed(who: &Identity, on: &ResourceAction<'_>) -> impl Fn(&Snapshot) -> Result<(), ApiError> + Send + use<> {
     let parts = [on.verb, on.group, on.resource, on.subresource, on.namespace, on.name];
-    let (who, parts) = (who.clone(), parts.map(str::to_owned));
+    let who = who.clone();
+    let parts = parts.map(str::to_owned);
     move |state: &Snapshot| {
         let [verb, group, resource, subresource, namespace, name] = &parts;
         let on = ResourceAction {
@@ -348,7 +352,8 @@ pub fn check_admin(who: &Identity, what: &str) -> Result<(), ApiError> {
         return Err(refusal());
     }
     if !who.is_in(MASTERS) {
-        let (who, refusal) = (who.clone(), refusal());
+        let who = who.clone();
+        let refusal = refusal();
         open_calls::require(|| {
             move |state: &Snapshot| is_admin(&who, state).then_some(()).ok_or_else(|| refusal.clone())
         });

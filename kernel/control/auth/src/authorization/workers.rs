@@ -37,7 +37,8 @@ pub fn applies(who: &Identity, key: &Key) -> bool {
 /// With another label and spec, a worker could have any object applied to another member.
 pub fn check(who: &Identity, key: &Key, stored: Option<&Object>, next: &Object) -> Result<(), ApiError> {
     let is_kept = |stored: &Object| {
-        let (old, new) = (&stored.metadata, &next.metadata);
+        let old = &stored.metadata;
+        let new = &next.metadata;
         (&old.labels, &old.annotations, &old.owner_references) == (&new.labels, &new.annotations, &new.owner_references)
             && stored.fields.same(&next.fields, |name| name != "status")
     };

@@ -60,7 +60,8 @@ impl DiskKeys {
         if named.is_some() && key_file::is_of_another(&file, dir) && !is_in_use() {
             return Err(KeyError::OfAnother(file));
         }
-        let (dir, keys) = (dir.to_owned(), EncryptionKeys::default());
+        let dir = dir.to_owned();
+        let keys = EncryptionKeys::default();
         secrets.iter().rev().for_each(|secret| keys.push(secret));
         let files = KeyFiles::new(&dir, keys.clone());
         let disk = DiskKeys { dir, file, keys, files };
@@ -181,7 +182,8 @@ impl KeyFiles {
     /// # Errors
     /// If a key file cannot be read.
     pub fn open(dir: &Path, named: Option<&Path>) -> io::Result<Self> {
-        let (default, keys) = (dir.join(DEFAULT_FILE), EncryptionKeys::default());
+        let default = dir.join(DEFAULT_FILE);
+        let keys = EncryptionKeys::default();
         for file in [default.as_path()].into_iter().chain(named) {
             let secrets = key_file::read(file).map_err(io::Error::other)?;
             secrets.iter().rev().for_each(|secret| keys.push(secret));

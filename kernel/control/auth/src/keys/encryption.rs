@@ -84,7 +84,8 @@ impl Encryption {
             return Ok(true);
         };
         let before = Status::of(&member);
-        let (disk, retire) = (self.disk.clone().lock_owned().await, before.retire.clone());
+        let disk = self.disk.clone().lock_owned().await;
+        let retire = before.retire.clone();
         let level = features::in_force(&self.replica.snapshot());
         let status = sampan_tasks::spawn_blocking(move || advance(&disk, retire, level)).await;
         let mut status = status.map_err(|error| ApiError::internal(error.to_string()))?;

@@ -119,7 +119,8 @@ impl SharedKeys {
     /// Stores a key, lists it for the other servers, and returns its id. [`lacking`] tells when they have it.
     pub async fn add(&self, purpose: &str, secret: &[u8]) -> Result<String, ApiError> {
         let dir = self.dir.clone().lock_owned().await;
-        let (id, mut keys) = (digest_of(secret), self.held.borrow().clone());
+        let id = digest_of(secret);
+        let mut keys = self.held.borrow().clone();
         keys.insert(id.clone(), Bytes::copy_from_slice(secret));
         let _locked = self.replace(dir, keys).await?;
         self.list(&id, Some(purpose)).await?;
@@ -143,7 +144,8 @@ impl SharedKeys {
     pub async fn update(&self, received: Vec<Bytes>) -> Result<(), ApiError> {
         let dir = self.dir.clone().lock_owned().await;
         self.replica.barrier().await?;
-        let (listed, mut keys) = (purposes(&self.replica.snapshot()), self.held.borrow().clone());
+        let listed = purposes(&self.replica.snapshot());
+        let mut keys = self.held.borrow().clone();
         keys.extend(received.into_iter().map(|key| (digest_of(&key), key)));
         keys.retain(|id, _| listed.get(id).is_some());
         self.replace(dir, keys).await.map(drop)
@@ -154,7 +156,8 @@ impl SharedKeys {
         if *self.held.borrow() == keys {
             return Ok(dir);
         }
-        let (held, changes) = (self.held.clone(), self.changes.clone());
+        let held = self.held.clone();
+        let changes = self.changes.clone();
         let write = move || {
             let path = dir.dir().join(FILE);
             let failed = |error| ApiError::unavailable(format!("cannot write {}: {error}", path.display()));
@@ -188,7 +191,8 @@ impl SharedKeys {
             let others = lacking(&self.replica.snapshot(), id).into_iter();
             let others = others.filter(|peer| peer.id != peers.own().member);
             pushes.extend(others.map(|peer| {
-                let (id, push) = (peer.id, push_to(peers, peer, key.clone()));
+                let id = peer.id;
+                let push = push_to(peers, peer, key.clone());
                 async move { Some((id, push.await.err()?)) }
             }));
         }

@@ -182,7 +182,8 @@ fn token_secrets(state: &Snapshot) -> Vec<String> {
 /// Waits until the other servers have a key. Those that are unavailable receive it when they return.
 async fn wait_for_servers(shared: &SharedKeys, id: &str) -> Result<(), ApiError> {
     let replica = &shared.replica;
-    let (own, deadline) = (replica.status().member, tokio::time::Instant::now() + SHARE_TIMEOUT);
+    let own = replica.status().member;
+    let deadline = tokio::time::Instant::now() + SHARE_TIMEOUT;
     loop {
         let state = replica.snapshot();
         let is_available =

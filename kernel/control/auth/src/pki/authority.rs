@@ -242,7 +242,8 @@ impl Authority {
                 });
             }
         };
-        let (leaf, lineage) = (self.client(&who.user, group), who.lineage);
+        let leaf = self.client(&who.user, group);
+        let lineage = who.lineage;
         self.sign(&LeafUsage { lineage, ..leaf }, csr_pem)
     }
 
@@ -302,7 +303,8 @@ impl Authority {
     /// # Errors
     /// I/O, or a key and a certificate that do not match.
     pub fn adopt(dir: &Path, ca_pem: &str, key_pem: &str) -> Result<Self, PkiError> {
-        let (cert_path, key_path) = (dir.join("ca.crt"), dir.join("ca.key"));
+        let cert_path = dir.join("ca.crt");
+        let key_path = dir.join("ca.key");
         let signer = Signer::load(ca_pem.to_owned(), key_pem, &cert_path, &key_path)?;
         private_dir(dir).map_err(io_error(dir))?;
 
@@ -389,10 +391,8 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = leaf.usages.to_vec();
         params.use_authority_key_identifier_extension = true;
-        let (now, end) = (
-            since_epoch(),
-            leaf.signer.certificate.not_after.as_duration().unsigned_abs(),
-        );
+        let now = since_epoch();
+        let end = leaf.signer.certificate.not_after.as_duration().unsigned_abs();
         set_validity(
             &mut params,
             now.saturating_sub(lifetimes::BACKDATED)..(now + leaf.life).min(end),

@@ -134,7 +134,8 @@ pub(super) fn ia5_string(text: &str) -> Vec<u8> {
 
 /// Returns the elements of a sequence, each with its tag and length.
 fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
-    let (mut rest, mut found) = (Any::from_der(sequence).ok()?.1.data, Vec::new());
+    let mut rest = Any::from_der(sequence).ok()?.1.data;
+    let mut found = Vec::new();
     while !rest.is_empty() {
         let (after, _) = Any::from_der(rest).ok()?;
         found.push(&rest[..rest.len() - after.len()]);

@@ -32,7 +32,8 @@ impl Signer {
     pub fn open(files: &KeyFiles, cluster: &str) -> Result<Self, PkiError> {
         let dir = files.dir();
         private_dir(dir).map_err(io_error(dir))?;
-        let (cert_path, key_path) = (dir.join("ca.crt"), dir.join("ca.key"));
+        let cert_path = dir.join("ca.crt");
+        let key_path = dir.join("ca.key");
         let cert = read_small(&cert_path, MAX_FILE).map_err(io_error(&cert_path))?;
         let key = read_key(files, "ca.key")?;
         match (cert, key) {
@@ -51,7 +52,8 @@ impl Signer {
     }
 
     pub fn make(cluster: &str) -> Result<Self, PkiError> {
-        let (params, key) = (params(cluster), new_key().map_err(not_made)?);
+        let params = params(cluster);
+        let key = new_key().map_err(not_made)?;
         let pem = params.self_signed(&key).map_err(not_made)?.pem();
         Ok(Signer {
             issuer: Issuer::new(params, key),
@@ -62,7 +64,8 @@ impl Signer {
 
     /// Creates another authority, and returns it with a second certificate of it, which this one has signed.
     pub fn successor(&self, cluster: &str) -> Result<(Self, String), PkiError> {
-        let (next, mut params) = (Self::make(cluster)?, params(cluster));
+        let next = Self::make(cluster)?;
+        let mut params = params(cluster);
         params.use_authority_key_identifier_extension = true;
         let cross_signed = params.signed_by(next.issuer.key(), &self.issuer).map_err(not_made)?;
         Ok((next, cross_signed.pem()))
@@ -179,7 +182,9 @@ pub fn set_validity(params: &mut CertificateParams, valid: Range<Duration>) {
 }
 
 fn check_validity(authority: &Certificate, path: &Path, now: Timestamp) -> Result<(), PkiError> {
-    let (path, from, until) = (path.to_owned(), authority.not_before, authority.not_after);
+    let path = path.to_owned();
+    let from = authority.not_before;
+    let until = authority.not_after;
     match authority.validity(now) {
         Validity::Good => Ok(()),
         Validity::NotYet => Err(PkiError::ClockBehind { path, now, from }),

@@ -50,7 +50,8 @@ impl Validity {
     pub fn remaining(&self, state: &Snapshot) -> Result<Duration, ApiError> {
         let ends = self.objects.iter().map(|object| (object.end(state), object.claim));
         let first = ends.min().filter(|(end, _)| *end < self.expires);
-        let (end, now) = (first.map_or(self.expires, |(end, _)| end), clock::now_millis());
+        let end = first.map_or(self.expires, |(end, _)| end);
+        let now = clock::now_millis();
         if now < end {
             return Ok(Duration::from_millis(end - now));
         }
@@ -103,7 +104,8 @@ impl Validity {
 
 /// Returns the condition that a key is not retired. It reads the keys once for each revision of the Cluster object.
 fn key_is_accepted(id: String) -> impl Fn(&Snapshot) -> Result<(), ApiError> {
-    let (read, end) = (Cell::new(None), Cell::new(u64::MAX));
+    let read = Cell::new(None);
+    let end = Cell::new(u64::MAX);
     move |state| {
         let revision = state
             .get(&features::key())

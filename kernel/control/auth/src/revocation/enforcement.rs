@@ -89,7 +89,8 @@ pub fn enforce(
 
 /// Returns the revision whose revocations are in force now; none while one of them waits for Raft.
 fn apply(replica: &ReplicaHandle, credentials: &Arc<Credentials>, issued: &Generation) -> Option<Revision> {
-    let (state, voters) = (replica.snapshot(), replica.status().voters);
+    let state = replica.snapshot();
+    let voters = replica.status().voters;
     update_generation(issued, replica);
     // Raft may need the vote of a removed server to commit its removal.
     let is_leaving = |id: u64| voters.contains(&id) && peers::member(&state, id).is_none();

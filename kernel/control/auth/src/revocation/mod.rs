@@ -123,7 +123,8 @@ pub fn for_deletions(writes: &[Write], state: &Snapshot, issued: u64) -> Result<
     let deleted = Vec::from_iter(deletions.map(|write| &write.key).filter(|key| is_machine(key)));
     let mut revocations = Vec::new();
     for key in &deleted {
-        let (name, object) = (&*key.name, state.get(key));
+        let name = &*key.name;
+        let object = state.get(key);
         let is_repeated = object.is_some() && !has_machine(state, &key.resource, name);
         if is_repeated {
             continue;

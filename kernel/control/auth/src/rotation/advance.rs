@@ -85,7 +85,8 @@ impl Rotator<'_> {
     /// Refuses a name that cannot be awaited, which is probably mistyped.
     async fn check_skipped(&self) -> Result<(), ApiError> {
         self.replica.barrier().await?;
-        let (machines, state) = (self.machines.survey().await, self.replica.snapshot());
+        let machines = self.machines.survey().await;
+        let state = self.replica.snapshot();
         let has = |resource, namespace, name| state.get(&Key::new(resource, namespace, name)).is_some();
         let has_seen = |user: &str| {
             let mut clients = machines.iter().flat_map(|machine| &machine.clients);
@@ -170,7 +171,8 @@ impl Rotator<'_> {
         new: &Certificate,
         machines: &[rpc::Certificate],
     ) -> rpc::RotationProgress {
-        let (step, old) = (record.step, self.authority.signers().current);
+        let step = record.step;
+        let old = self.authority.signers().current;
         let lagging = |one: &rpc::Certificate| {
             Some(entry(
                 &one.role,

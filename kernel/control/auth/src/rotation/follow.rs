@@ -61,7 +61,8 @@ impl Follower {
 
     async fn follow(&self, record: Record) -> Result<(), FollowError> {
         self.credentials.set_cross_signed(&record.cross_signed)?;
-        let (authority, key) = (self.authority.clone(), self.keys.get(&record.key));
+        let authority = self.authority.clone();
+        let key = self.keys.get(&record.key);
         sampan_tasks::spawn_blocking(move || take_step(&authority, &record, key.as_deref())).await??;
         let signers = self.authority.signers();
         let issuer = signers.at(Step::Switching);

@@ -13,7 +13,8 @@ impl Node {
     /// # Errors
     /// `BadRequest` if a field cannot be parsed.
     pub fn prune(&self, object: &mut Object) -> Result<Vec<String>, ApiError> {
-        let (mut value, mut unknown) = (content(object)?, Vec::new());
+        let mut value = content(object)?;
+        let mut unknown = Vec::new();
         self.prune_value(&mut value, Path::Root, false, &mut unknown);
         if !unknown.is_empty() {
             set_content(object, &value);
@@ -26,10 +27,12 @@ impl Node {
     /// # Errors
     /// `TooLarge` if the defaults exceed the limit of an object.
     pub fn complete(&self, object: &mut Object) -> Result<(), ApiError> {
-        let (mut value, mut room) = (content(object)?, MAX_OBJECT_BYTES);
+        let mut value = content(object)?;
+        let mut room = MAX_OBJECT_BYTES;
         self.prune_value(&mut value, Path::Root, false, &mut Vec::new());
         if self.set_defaults(&mut value, &mut room).is_none() {
-            let (kind, name) = (&object.kind, &object.metadata.name);
+            let kind = &object.kind;
+            let name = &object.metadata.name;
             let message = format!("the defaults of {kind} \"{name}\" take more than {MAX_OBJECT_BYTES} bytes");
             return Err(ApiError::new(Reason::TooLarge, message));
         }

@@ -96,7 +96,8 @@ impl Node {
                 ))
             })
         });
-        let (inner, path) = (place.below(schema, "properties"), path.field("properties"));
+        let inner = place.below(schema, "properties");
+        let path = path.field("properties");
         let property =
             |(name, one): (&String, _)| (name.clone(), Node::compile(one, inner, Path::Key(&path, name), report));
         let mut properties: Vec<_> = schema["properties"].entries().map(property).collect();

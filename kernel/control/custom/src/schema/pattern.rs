@@ -29,8 +29,11 @@ impl Pattern {
 
 /// Counts the characters and classes of a pattern, each as often as the counted repetitions around it allow.
 fn states(source: &str) -> usize {
-    // The sums of the open groups around the current one, its own sum, and the part of that which a repetition applies to.
-    let (mut outer, mut sum, mut last) = (Vec::new(), 0_usize, 0_usize);
+    // The sums of the open groups around the current one.
+    let mut outer = Vec::new();
+    // The sum of the current group, and the part of it which a repetition applies to.
+    let mut sum = 0_usize;
+    let mut last = 0_usize;
     let mut chars = source.chars();
     while let Some(next) = chars.next() {
         last = match next {

@@ -63,7 +63,8 @@ impl Report {
         if self.is_full() {
             return;
         }
-        let (field, message) = (field.to_string(), message.to_string());
+        let field = field.to_string();
+        let message = message.to_string();
         if self.spend(CAUSE_STEPS + (field.len() + message.len()) / 8) {
             let field = Some(cut(field, MAX_MESSAGE)).filter(|field| !field.is_empty());
             let field = field.as_deref().unwrap_or("<nil>");
@@ -98,7 +99,8 @@ impl Report {
 
     pub fn unsupported(&mut self, field: impl fmt::Display, value: &Value, supported: &[impl AsRef<str>]) {
         let supported: Vec<String> = supported.iter().map(|one| format!("{:?}", one.as_ref())).collect();
-        let (value, supported) = (self.show(value), supported.join(", "));
+        let value = self.show(value);
+        let supported = supported.join(", ");
         self.add(
             field,
             format_args!("Unsupported value: {value}: supported values: {supported}"),

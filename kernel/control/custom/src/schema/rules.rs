@@ -98,7 +98,9 @@ impl Rules {
             Type::from_schema(schema)
         };
         let values = place.values.unwrap_or_else(|| Type::most_values(schema));
-        let (path, mut rules, mut total) = (path.field(KEY), Vec::new(), 0_u64);
+        let path = path.field(KEY);
+        let mut rules = Vec::new();
+        let mut total = 0_u64;
         for (at, source) in sources.iter().enumerate() {
             let path = path.item(at);
             check_fields(source, path, report);
@@ -176,7 +178,8 @@ fn resolve(mut rest: &str, mut schema: &Value) -> Option<String> {
             Some(after) => after.split_at(after.find(['.', '[']).unwrap_or(after.len())),
             None => rest.strip_prefix("['")?.split_once("']")?,
         };
-        let (property, values) = (&schema["properties"][name], &schema["additionalProperties"]);
+        let property = &schema["properties"][name];
+        let values = &schema["additionalProperties"];
         path += &if property.is_object() {
             format!(".{name}")
         } else {

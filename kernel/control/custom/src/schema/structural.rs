@@ -211,7 +211,8 @@ impl<'a> Checker<'a> {
     /// Checks a schema and all below it. `place` ends the message about a missing type.
     fn node(&mut self, schema: &'a Value, path: Path<'_>, place: &str) {
         self.keys(schema, path);
-        let (of, values) = (&schema["type"], &schema["additionalProperties"]);
+        let of = &schema["type"];
+        let values = &schema["additionalProperties"];
         let has_properties = schema["properties"].as_object().is_some_and(|all| !all.is_empty());
         if schema[EMBEDDED] == true {
             self.embedded(schema, path, has_properties);
@@ -310,7 +311,9 @@ impl<'a> Checker<'a> {
 /// Checks that each default is a valid value of its field.
 fn defaults(node: &Node, path: Path<'_>, budget: &mut Budget, report: &mut Report) {
     if let Some((default, _)) = &node.default {
-        let (mut value, mut unknown, path) = (default.clone(), Vec::new(), path.field("default"));
+        let mut value = default.clone();
+        let mut unknown = Vec::new();
+        let path = path.field("default");
         let mut room = MAX_OBJECT_BYTES;
         node.prune_value(&mut value, path, false, &mut unknown);
         if !unknown.is_empty() {

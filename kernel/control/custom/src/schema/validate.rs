@@ -14,7 +14,8 @@ impl Node {
     /// # Errors
     /// `BadRequest` if a field cannot be parsed.
     pub fn validate(&self, object: &Object, stored: Option<&Object>) -> Result<Report, ApiError> {
-        let (value, old) = (content(object)?, stored.map(content).transpose()?);
+        let value = content(object)?;
+        let old = stored.map(content).transpose()?;
         let mut report = Report::default();
         self.check(&value, old.as_ref(), Path::Root, &mut report);
         // Rules rely on the types, and their cost on the sizes.
@@ -49,7 +50,8 @@ impl Node {
             let enums = self.constraints.iter().filter(|one| matches!(one, Constraint::Enum(_)));
             return enums.for_each(|values| values.check(value, path, report));
         }
-        let (found, wanted) = (type_of(value), self.wanted_type());
+        let found = type_of(value);
+        let wanted = self.wanted_type();
         let fits = |wanted: &str| wanted == found || (wanted, found) == ("number", "integer");
         if !wanted.is_empty() && !wanted.split(',').any(fits) {
             let detail = format_args!("{path} in body must be of type {wanted}: \"{found}\"");

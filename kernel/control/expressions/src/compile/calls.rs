@@ -102,7 +102,8 @@ impl Compiler<'_> {
         let (collection, is_optional) = without_optional(&outer);
         let item = collection.items().clone();
         let result = if optional || is_optional { item.optional() } else { item };
-        let (of, index) = (Box::new(of), Box::new(self.node(index)?));
+        let of = Box::new(of);
+        let index = Box::new(self.node(index)?);
         Ok((Node::Index { of, index, optional }, result))
     }
 

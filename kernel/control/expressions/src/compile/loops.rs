@@ -67,7 +67,8 @@ impl Compiler<'_> {
 
     fn repeat(&mut self, parts: &Parts<'_>) -> Lowered {
         let (range, of) = self.lower(parts.range)?;
-        let (fold, pairs) = (parts.fold, parts.variables.len() == 2);
+        let fold = parts.fold;
+        let pairs = parts.variables.len() == 2;
         let types = match &of {
             _ if matches!(fold, Fold::OptMap | Fold::OptFlatMap) => vec![without_optional(&of).0.clone()],
             Type::List(_) if pairs => vec![Type::Int, of.items().clone()],
@@ -75,7 +76,8 @@ impl Compiler<'_> {
             Type::Map(_) => vec![Type::String, of.items().clone()],
             _ => vec![Type::Dyn, Type::Dyn],
         };
-        let (outer_locals, outer_repeats) = (self.locals.len(), self.repeats);
+        let outer_locals = self.locals.len();
+        let outer_repeats = self.repeats;
         self.locals
             .extend(parts.variables.iter().map(|name| (*name).to_owned()).zip(types));
         self.repeats = self.repeats.saturating_mul(of.max_items());

@@ -46,7 +46,8 @@ pub fn regex(pattern: &str) -> Result<Regex, PatternError> {
 /// Rewrites what differs: in RE2, `\d`, `\w`, `\s` and `\b` are ASCII, classes have no nesting and no set operations, a brace
 /// that begins no count is a literal, and `\Q…\E` quotes.
 fn translated(pattern: &str) -> String {
-    let (mut out, mut rest) = (String::new(), pattern);
+    let mut out = String::new();
+    let mut rest = pattern;
     // The length of `out` after the opening of the current class.
     let mut class = None;
     while let Some(next) = rest.chars().next() {

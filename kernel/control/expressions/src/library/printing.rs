@@ -10,7 +10,9 @@ pub(super) fn call<'a>(name: &str, arguments: &[V<'a>], budget: &mut Budget) -> 
     let ("format", [V::String(template), values]) = (name, arguments) else {
         return Err(EvalError::NoOverload);
     };
-    let (mut values, mut out, mut rest) = (values.items(budget)?.into_iter(), String::new(), &**template);
+    let mut values = values.items(budget)?.into_iter();
+    let mut out = String::new();
+    let mut rest = &**template;
     while let Some((before, clause)) = rest.split_once('%') {
         out.push_str(before);
         let end = clause.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit());
@@ -50,7 +52,8 @@ fn formatted(verb: char, precision: usize, value: &V<'_>, budget: &mut Budget) -
         ('X', ..) => formatted('x', precision, value, budget)?.to_ascii_uppercase(),
         ('d', _, Some(whole), _) => whole.to_string(),
         ('x' | 'o' | 'b', _, Some(whole), _) => {
-            let (sign, size) = (if whole < 0 { "-" } else { "" }, whole.unsigned_abs());
+            let sign = if whole < 0 { "-" } else { "" };
+            let size = whole.unsigned_abs();
             match verb {
                 'x' => format!("{sign}{size:x}"),
                 'o' => format!("{sign}{size:o}"),

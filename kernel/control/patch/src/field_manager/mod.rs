@@ -133,7 +133,8 @@ pub fn record_creation(
     manager: &str,
     now: Timestamp,
 ) -> Result<(), ApiError> {
-    let (head, metadata) = (document.head(), serde_json::json!(document.metadata));
+    let head = document.head();
+    let metadata = serde_json::json!(document.metadata);
     let fields = FieldSet::of_object(
         shape_of(custom, &head)?,
         document.iter().chain([("metadata", &metadata)]),
@@ -170,7 +171,9 @@ pub fn record_update(
     if owners.0.is_empty() {
         return Ok(());
     }
-    let (shape, before, after) = (shape_of(custom, stored)?, stored.to_value(), next.to_value());
+    let shape = shape_of(custom, stored)?;
+    let before = stored.to_value();
+    let after = next.to_value();
     let mut changed = owners.release_changed(shape, &before, &after);
     if !changed.is_empty() {
         let owner = owners.entry(manager, ManagedOperation::Update);
@@ -184,7 +187,8 @@ pub fn record_update(
 /// Keeps the stored record if an admitted apply would change nothing but its times. Admission may restore what a manifest
 /// leaves empty, such as `clusterIP: ""`.
 pub fn keep_times(custom: Option<&impl CustomVersion>, stored: &Object, next: &mut Object) {
-    let (recorded, given) = (&stored.metadata.managed_fields, &next.metadata.managed_fields);
+    let recorded = &stored.metadata.managed_fields;
+    let given = &next.metadata.managed_fields;
     let timeless = |entry: &ManagedFieldsEntry| ManagedFieldsEntry {
         time: None,
         ..entry.clone()
@@ -202,7 +206,8 @@ pub fn keep_times(custom: Option<&impl CustomVersion>, stored: &Object, next: &m
 /// Returns whether two versions of an object agree in all that an update can own.
 fn has_same_owned_fields(custom: Option<&impl CustomVersion>, one: &Object, other: &Object) -> bool {
     let owns_status = custom.is_some_and(|custom| !custom.has_status());
-    let (before, after) = (&one.metadata, &other.metadata);
+    let before = &one.metadata;
+    let after = &other.metadata;
     (&before.labels, &before.annotations) == (&after.labels, &after.annotations)
         && (&before.finalizers, &before.owner_references) == (&after.finalizers, &after.owner_references)
         && one.fields.same(&other.fields, |name| owns_status || name != "status")

@@ -141,7 +141,8 @@ impl Owners {
         if updates <= MAX_UPDATE_MANAGERS {
             return;
         }
-        let (mut fields, mut time) = (FieldSet::default(), None);
+        let mut fields = FieldSet::default();
+        let mut time = None;
         // One more, since the merged entry counts, too.
         let mut to_merge = updates - MAX_UPDATE_MANAGERS + 1;
         self.0.retain(|owner| {

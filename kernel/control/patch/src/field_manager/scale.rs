@@ -28,7 +28,9 @@ impl<V: CustomVersion> Apply<'_, V> {
         let path = self.custom.and_then(V::replicas_path).unwrap_or(".spec.replicas");
         let claimed = scaled.as_ref().map(|_| field_at(path)).unwrap_or_default();
         let mut next = scaled.unwrap_or_else(|| stored.clone());
-        let (shape, live, merged) = (shape_of(self.custom, stored)?, stored.to_value(), next.to_value());
+        let shape = shape_of(self.custom, stored)?;
+        let live = stored.to_value();
+        let merged = next.to_value();
         let mut owners = Owners::before_apply(stored, || FieldSet::all(shape, &live), self.now);
         let owner = owners.entry_of(self.manager, ManagedOperation::Apply, SUBRESOURCE);
         let is_repeated = std::mem::take(&mut owner.fields) == claimed && merged == live;

@@ -28,7 +28,8 @@ impl<V: CustomVersion> Apply<'_, V> {
     /// As [`Apply::to`].
     pub fn to_status(&self, stored: &Object) -> Result<Object, ApiError> {
         let with_fields = |object: &Object| object.field_value("status").as_object().cloned().unwrap_or_default();
-        let (given, live) = (with_fields(self.manifest).into(), with_fields(stored).into());
+        let given = with_fields(self.manifest).into();
+        let live = with_fields(stored).into();
         let whole = shape_of(self.custom, stored)?;
         let shape = whole.of_status(&given);
         if let Some(path) = merge::find_duplicate(shape, &given) {

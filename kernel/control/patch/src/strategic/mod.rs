@@ -128,7 +128,9 @@ impl Dialect {
         mut there: Vec<Value>,
         patch: &[Value],
     ) -> Result<(Vec<Value>, Vec<Value>), ApiError> {
-        let (mut changes, mut deleted, mut replaces) = (Vec::new(), HashSet::new(), merge == ListMerge::Atomic);
+        let mut changes = Vec::new();
+        let mut deleted = HashSet::new();
+        let mut replaces = merge == ListMerge::Atomic;
         for item in patch {
             match self.directive(item.get(DIRECTIVE))? {
                 Some(Directive::Replace) => replaces = true,

@@ -11,7 +11,8 @@ enum Part {
 
 /// Returns the paths and the definitions, each as the concatenation of what `write` makes of its entries.
 fn build(version: Version, kinds: &[rpc::Kind], write: impl Fn(Part, &str, &Value, &mut Vec<u8>)) -> [Vec<u8>; 2] {
-    let (mut all_paths, mut all_definitions) = (Vec::new(), Vec::new());
+    let mut all_paths = Vec::new();
+    let mut all_definitions = Vec::new();
     let mut definitions = Definitions::new(version);
     // The name of a custom kind must not replace a built-in one.
     for kind in kinds

@@ -107,7 +107,8 @@ pub fn of_kind(definitions: &mut Definitions, kind: &rpc::Kind, name: &str) -> V
         },
         patches: &PATCHES[..PATCHES.len() - usize::from(kind.custom)],
     };
-    let (root, plural) = (root(kind), &kind.plural);
+    let root = root(kind);
+    let plural = &kind.plural;
     let namespace = if kind.namespaced { "/namespaces/{namespace}" } else { "" };
     let collection = format!("/{root}{namespace}/{plural}");
     let mut paths = vec![

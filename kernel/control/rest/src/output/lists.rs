@@ -30,7 +30,8 @@ impl Output {
     }
 
     fn list(&self, list: rpc::ListResponse) -> Result<Response, Failure> {
-        let (head, items) = (self.head(&list), self.items(list)?);
+        let head = self.head(&list);
+        let items = self.items(list)?;
         let Some(of) = self.message() else {
             return self.encode(StatusCode::OK, self.with_items(&head, &items)?);
         };
@@ -56,14 +57,17 @@ impl Output {
         if std::mem::take(&mut first.continue_token).is_empty() {
             return self.respond_with_list(first).await;
         }
-        let (head, output) = (self.head(&first), Arc::new(self));
-        let (message, opening) = (output.message(), output.opening(&head));
+        let head = self.head(&first);
+        let output = Arc::new(self);
+        let message = output.message();
+        let opening = output.opening(&head);
         let pages = stream::iter([Ok(first)]).chain(pages).enumerate();
         let mut chunks = pages
             .then(move |(number, page)| output.clone().chunk(page, number > 0))
             .boxed();
         let mut response = if let Some(of) = message {
-            let (mut all, mut length) = (Vec::new(), 0);
+            let mut all = Vec::new();
+            let mut length = 0;
             while let Some(chunk) = chunks.try_next().await? {
                 length += chunk.len();
                 if length > MAX_PROTOBUF_BYTES {
@@ -90,7 +94,8 @@ impl Output {
     async fn chunk(self: Arc<Self>, page: tonic::Result<rpc::ListResponse>, is_later: bool) -> Result<Bytes, Failure> {
         let page = page?;
         offload(size(&page), || {
-            let (items, mut out) = (self.items(page)?, Vec::new());
+            let items = self.items(page)?;
+            let mut out = Vec::new();
             match self.message() {
                 Some(of) => out = protobuf::list_items(of, &items)?,
                 None => self.put_items(&items, is_later, &mut out)?,

@@ -226,7 +226,8 @@ impl Decoder {
 
 /// Returns for each field of the message the bytes from its first to its last value, and the numbers of unknown fields.
 fn find_spans<'a>(of: &Message, encoded: &'a [u8]) -> Option<(Vec<&'a [u8]>, BTreeSet<u32>)> {
-    let (mut spans, mut unknown) = (vec![0..0; of.fields.len()], BTreeSet::new());
+    let mut spans = vec![0..0; of.fields.len()];
+    let mut unknown = BTreeSet::new();
     let mut rest = encoded;
     while !rest.is_empty() {
         let start = encoded.len() - rest.len();

@@ -143,10 +143,8 @@ impl<'a> Writer<'a> {
         let Ok(time) = text.parse::<jiff::Timestamp>() else {
             return;
         };
-        let (seconds, microseconds) = (
-            time.as_microsecond().div_euclid(1_000_000),
-            time.as_microsecond().rem_euclid(1_000_000),
-        );
+        let seconds = time.as_microsecond().div_euclid(1_000_000);
+        let microseconds = time.as_microsecond().rem_euclid(1_000_000);
         let nanoseconds = if self.value == Type::MicroTime {
             microseconds * 1000
         } else {

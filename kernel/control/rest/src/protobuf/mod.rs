@@ -84,7 +84,8 @@ pub fn status(json: &[u8]) -> Result<Vec<u8>, ApiError> {
 
 /// Returns the beginning of a list, which `length` bytes of [`list_items`] follow. Its errors are those of [`object`].
 pub fn list_head(of: &Message, metadata: &[u8], length: usize) -> Result<Vec<u8>, ApiError> {
-    let (list_meta, mut first) = (of_meta("ListMeta")?, Vec::new());
+    let list_meta = of_meta("ListMeta")?;
+    let mut first = Vec::new();
     put_nested(&mut first, 1, |out| put_message(out, list_meta, metadata)).map_err(|error| failed("list", &error))?;
     let mut out = enveloped(of.api_version, &format!("{}List", of.name), 0, |_| Ok(()))?;
     // The last byte is the length of the empty content.

@@ -209,7 +209,8 @@ impl Connection {
                     return;
                 }
             }
-            let (code, reason) = (CloseCode::Normal, "".into());
+            let code = CloseCode::Normal;
+            let reason = "".into();
             let _ = sink.send(Message::Close(Some(CloseFrame { code, reason }))).await;
         });
         // tungstenite answers pings and the closing handshake while it is read.

@@ -156,11 +156,13 @@ async fn over_channels(
             writes.send(channels.encode(channel, &port.to_le_bytes())).await.ok()?;
         }
     }
-    let (mut inputs, mut tasks) = (HashMap::new(), JoinSet::new());
+    let mut inputs = HashMap::new();
+    let mut tasks = JoinSet::new();
     for (port, channel) in pairs() {
         let (input, queued) = mpsc::channel(QUEUE_LENGTH);
         inputs.insert(channel, input);
-        let (pod, writes) = (pod.clone(), writes.clone());
+        let pod = pod.clone();
+        let writes = writes.clone();
         tasks.spawn(async move {
             let encode = move |data: &[u8]| channels.encode(channel, data);
             if let Some(failure) = pod.forward(port, queued, &writes, encode).await {

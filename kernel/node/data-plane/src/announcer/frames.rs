@@ -160,7 +160,8 @@ fn arp(operation: u8, (own, address): (Mac, Ipv4Addr), (mac, to): (Mac, Ipv4Addr
 fn advertisement(flags: u8, (own, address): (Mac, Ipv6Addr), (mac, to): (Mac, Ipv6Addr)) -> Vec<u8> {
     const LENGTH: u8 = 32;
     const TARGET_OPTION: [u8; 2] = [2, 1];
-    let (address, to) = (address.octets(), to.octets());
+    let address = address.octets();
+    let to = to.octets();
     let mut icmp = [
         &[ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0][..],
         &address,

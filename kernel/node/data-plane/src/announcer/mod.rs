@@ -178,7 +178,8 @@ impl State {
     fn tick(&mut self) -> Vec<IpAddr> {
         self.ticks = (self.ticks + 1) % CLAIM_INTERVAL;
         self.without_agent += TICK;
-        let (mut claims, mut won) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let mut claims = BTreeMap::<_, Vec<_>>::new();
+        let mut won = Vec::new();
         for (&address, Address { row, candidate, .. }) in &mut self.addresses {
             let has_agent = self.without_agent < row.fitness.agent_timeout;
             let lesser = [!self.is_isolated, has_agent, row.fitness.is_schedulable].into_iter();

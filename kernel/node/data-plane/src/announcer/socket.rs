@@ -31,7 +31,9 @@ pub fn open_socket(interface: u32, ether_type: u16) -> io::Result<OwnedFd> {
         sll_halen: 0,
         sll_addr: [0; 8],
     };
-    let (fd, level, on) = (socket.as_raw_fd(), libc::SOL_SOCKET, 1_i32);
+    let fd = socket.as_raw_fd();
+    let level = libc::SOL_SOCKET;
+    let on = 1_i32;
     // SAFETY: the kernel only reads these values, each with its own size, and `filter`, which outlives the calls.
     let is_open = unsafe {
         libc::setsockopt(

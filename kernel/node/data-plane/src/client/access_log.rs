@@ -19,7 +19,8 @@ impl DataPlane {
             return Ok(());
         };
         self.open_access_log(&path)?;
-        let (shared, mut has_failed) = (Arc::downgrade(&self.0), false);
+        let shared = Arc::downgrade(&self.0);
+        let mut has_failed = false;
         let reopen = move || loop {
             thread::sleep(REOPEN_INTERVAL);
             let Some(data_plane) = shared.upgrade().map(DataPlane).filter(|one| !one.is_closed()) else {

@@ -109,7 +109,8 @@ impl Shared {
     /// # Errors
     /// Why a data plane that this agent has started never served.
     fn read(&self, connection: &mut Connection) -> Result<(), String> {
-        let (socket, is_new) = (&connection.socket, connection.started.is_some());
+        let socket = &connection.socket;
+        let is_new = connection.started.is_some();
         let mut failure = is_new.then(|| ENDED.to_owned());
         let _ = socket.set_read_timeout(is_new.then_some(START_TIMEOUT));
         loop {

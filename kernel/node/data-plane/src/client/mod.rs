@@ -135,7 +135,8 @@ impl ProcessSettings {
 
     /// Returns whether the sockets and the device of another data plane are of use to this one.
     fn can_succeed(&self, other: &Self) -> bool {
-        let (ours, theirs) = (&self.settings, &other.settings);
+        let ours = &self.settings;
+        let theirs = &other.settings;
         self.namespace == other.namespace && ours.node == theirs.node && ours.own_ranges == theirs.own_ranges
     }
 }
@@ -196,7 +197,8 @@ impl DataPlane {
     /// Keeps a descriptor open, also while no agent runs, in place of the one that an earlier agent has left. Unlike the
     /// descriptor of a row, it reaches neither a worker nor an older version.
     pub fn hold(&self, descriptor: OwnedFd) {
-        let (mut state, descriptor) = (self.0.state.lock(), Arc::new(descriptor));
+        let mut state = self.0.state.lock();
+        let descriptor = Arc::new(descriptor);
         state.held = Some(descriptor.clone());
         state.send(&Frame::Hold(descriptor));
     }

@@ -81,7 +81,8 @@ impl Dns {
     /// # Errors
     /// If the runtime cannot watch the socket.
     pub fn listen(&self, socket: &OwnedFd, protocol: Protocol) -> io::Result<AbortOnDropHandle<()>> {
-        let (responder, tasks) = (self.responder.clone(), self.tasks.clone());
+        let responder = self.responder.clone();
+        let tasks = self.tasks.clone();
         Ok(AbortOnDropHandle::new(if protocol == Protocol::Udp {
             let serving = server::serve_udp(sockets::udp(socket)?, responder, tasks);
             self.tasks.spawn(supervised(serving))

@@ -15,7 +15,8 @@ pub fn of(responder: Arc<Responder>, domain: String) -> Resolver {
     Arc::new(move |name| {
         let name = name.trim_end_matches('.');
         let domain = if name.ends_with(".svc") { &domain[..] } else { "" };
-        let (name, responder) = (Name::from_ascii(format!("{name}.{domain}")), responder.clone());
+        let name = Name::from_ascii(format!("{name}.{domain}"));
+        let responder = responder.clone();
         Box::pin(async move {
             let mut name = name.ok()?.to_lowercase();
             name.set_fqdn(true);

@@ -56,7 +56,8 @@ pub async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>, tasks: Task
                     responder.metrics.count(DnsCounter::Overload);
                     continue;
                 };
-                let (socket, responder) = (socket.clone(), responder.clone());
+                let socket = socket.clone();
+                let responder = responder.clone();
                 tasks.spawn(async move {
                     let answer = responder.respond_forwarded(request, onward).await;
                     send(&socket, &answer, from).await;

@@ -28,7 +28,8 @@ pub struct Listener {
 impl Listener {
     /// Listens at the socket's path, in place of any other process.
     pub fn replace(data: &Path) -> io::Result<Self> {
-        let (directory, path) = (File::open(data)?, data.join(SOCKET));
+        let directory = File::open(data)?;
+        let path = data.join(SOCKET);
         let new = short_path(&directory, NEW_SOCKET);
         let _ = fs::remove_file(&new);
         let socket = UnixListener::bind(&new)?;

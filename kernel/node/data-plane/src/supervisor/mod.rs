@@ -135,7 +135,8 @@ impl Supervisor {
     fn new(data: &Path) -> io::Result<Self> {
         let agent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         rustix::stdio::dup2_stdin(fs::File::open("/dev/null")?)?;
-        let (directory, data) = (fs::File::open(data)?, std::path::absolute(data)?);
+        let directory = fs::File::open(data)?;
+        let data = std::path::absolute(data)?;
         // The agent's working directory must not stay in use.
         std::env::set_current_dir("/")?;
         rustix::process::umask(Mode::from_raw_mode(0o177));

@@ -115,7 +115,8 @@ impl Worker {
     fn new(socket: &UnixStream, rows: Changes, inputs: Sender<Input>) -> io::Result<Self> {
         let process = rows.values::<Process>().find_map(|(_, process)| process);
         let settings = process.ok_or_else(|| io::Error::other("it has no settings"))?.settings;
-        let (reporter, tasks) = (Reporter(Arc::new(Mutex::new(socket.try_clone()?))), TaskTracker::new());
+        let reporter = Reporter(Arc::new(Mutex::new(socket.try_clone()?)));
+        let tasks = TaskTracker::new();
         let events = inputs.clone();
         let dns = DnsService::new(&settings, tasks.clone())?;
         let mut worker = Worker {
@@ -240,7 +241,8 @@ impl Worker {
                 self.reporter.answer(number, exposition.text());
             }
             Question::IngressClosed => {
-                let (reporter, drained) = (self.reporter.clone(), self.ingress.proxy().drained());
+                let reporter = self.reporter.clone();
+                let drained = self.ingress.proxy().drained();
                 tokio::spawn(async move {
                     drained.await;
                     reporter.answer(number, ());
@@ -258,7 +260,8 @@ impl Worker {
         self.ports.retire();
         self.ingress.retire();
         self.tasks.close();
-        let (tasks, inputs) = (self.tasks.clone(), self.inputs.clone());
+        let tasks = self.tasks.clone();
+        let inputs = self.inputs.clone();
         let finished = self.ingress.proxy().finished(RETIRED_KEEP_ALIVE);
         tokio::spawn(async move {
             tokio::join!(tasks.wait(), finished);

@@ -128,7 +128,8 @@ impl Allocator {
 
     /// Takes over the stored allocations of a pod, if their CPUs and memory are still requested and allocatable.
     pub fn restore(&mut self, pod: &str, requests: &[Request], stored: Vec<Allocation>) -> bool {
-        let (free, pools) = (self.free_cpus(&[]), self.pools(&[], &Pools::new()));
+        let free = self.free_cpus(&[]);
+        let pools = self.pools(&[], &Pools::new());
         let is_valid = |(request, one): (&Request, &Allocation)| {
             let has_room = one
                 .claims
@@ -205,7 +206,8 @@ impl Allocator {
     fn best_nodes(&self, wanted: &Amounts, pools: &Pools, own: &[Allocation]) -> Option<Ids> {
         // Linux spreads a container's memory over its NUMA nodes at will, so only equal or disjoint sets can be accounted.
         let allows = |nodes: &Ids| {
-            let (mems, mut all) = (nodes & &self.machine.mems, self.pods.values().flatten().chain(own));
+            let mems = nodes & &self.machine.mems;
+            let mut all = self.pods.values().flatten().chain(own);
             !wanted.keys().any(Resource::is_memory) || all.all(|one| one.mems == mems || one.mems.is_disjoint(&mems))
         };
         // The scheduler expects that the resources of init containers are used again.
@@ -229,7 +231,9 @@ impl Allocator {
         own: &[Allocation],
     ) -> Result<Allocation, Refusal> {
         let cpus = self.choose_cpus(cpu_count(request), nodes, own)?;
-        let (memory, mut mems, mut claims) = (memory(&request.amounts), Ids::new(), Vec::new());
+        let memory = memory(&request.amounts);
+        let mut mems = Ids::new();
+        let mut claims = Vec::new();
         if !memory.is_empty() {
             let lack = "[memorymanager] failed to get the default NUMA affinity, no NUMA nodes with enough memory is available";
             let found = nodes.cloned().or_else(|| self.best_nodes(&memory, pools, own));
@@ -252,7 +256,8 @@ impl Allocator {
     }
 
     fn choose_cpus(&self, count: usize, nodes: Option<&Ids>, own: &[Allocation]) -> Result<Ids, Refusal> {
-        let (mut free, threads) = (self.free_cpus(own), self.machine.threads_per_core());
+        let mut free = self.free_cpus(own);
+        let threads = self.machine.threads_per_core();
         let available = free.len();
         if self.options.whole_cores && !count.is_multiple_of(threads) {
             return Err(Refusal::Smt(format!(

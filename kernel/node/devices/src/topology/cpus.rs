@@ -33,7 +33,8 @@ fn pack(machine: &Machine, levels: &[&Groups], mut free: Ids, count: usize) -> I
     };
     let mut parts = Vec::from_iter(groups.iter().map(|group| group & &free));
     parts.sort_by_key(|part| Reverse(part.len()));
-    let (mut taken, threads) = (Ids::new(), machine.threads_per_core());
+    let mut taken = Ids::new();
+    let threads = machine.threads_per_core();
     for (index, largest) in parts.iter().enumerate() {
         let rest = count - taken.len();
         let splits_cores = |part: &Ids| machine.whole_cores(part).len() < rest - rest % threads;

@@ -50,9 +50,11 @@ impl Machine {
             let of = |cpu: &u32| &(&list(&system.join(format!("cpu/cpu{cpu}/{file}"))) & &cpus) | &Ids::from([*cpu]);
             cpus.iter().map(of).collect::<Groups>()
         };
-        let (online, mut nodes) = (list(&system.join("node/online")), BTreeMap::<u32, NumaNode>::new());
+        let online = list(&system.join("node/online"));
+        let mut nodes = BTreeMap::<u32, NumaNode>::new();
         for id in &online {
-            let (dir, node) = (system.join(format!("node/node{id}")), nodes.entry(*id).or_default());
+            let dir = system.join(format!("node/node{id}"));
+            let node = nodes.entry(*id).or_default();
             let distances = text(&dir.join("distance"));
             let distances = distances.split_whitespace().filter_map(|one| one.parse().ok());
             node.distances = online.iter().copied().zip(distances).collect();
@@ -124,7 +126,8 @@ fn memory(info_dir: &Path, pages_dir: &Path) -> Amounts {
         let count: u64 = text(&entry.path().join("nr_hugepages")).trim().parse().ok()?;
         Some((Resource::HugePages(size), size * count))
     });
-    let (mut amounts, info) = (Amounts::from_iter(pages), text(&info_dir.join("meminfo")));
+    let mut amounts = Amounts::from_iter(pages);
+    let info = text(&info_dir.join("meminfo"));
     let total = info.split_whitespace().skip_while(|word| *word != "MemTotal:").nth(1);
     let total = total.and_then(|kibibytes| kibibytes.parse::<u64>().ok()).unwrap_or(0) << 10;
     amounts.insert(Resource::Memory, total.saturating_sub(amounts.values().sum()));

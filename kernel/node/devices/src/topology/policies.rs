@@ -89,7 +89,8 @@ impl Policies {
     /// # Errors
     /// The first mistake.
     pub fn check(&self, reserved_count: usize) -> Result<(), PolicyError> {
-        let (options, is_static) = (self.options()?, self.cpu == CpuPolicy::Static);
+        let options = self.options()?;
+        let is_static = self.cpu == CpuPolicy::Static;
         require(
             is_static || self.cpu_options.is_empty(),
             "--cpu-manager-policy-options needs --cpu-manager-policy static",

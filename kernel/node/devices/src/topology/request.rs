@@ -66,7 +66,8 @@ impl Allocation {
 
 /// Returns the most that a pod's containers have at a time. Each comes with `is_init`, in the order of their starts.
 pub(crate) fn peak(containers: impl Iterator<Item = (bool, u64)>) -> u64 {
-    let (mut lasting, mut most) = (0_u64, 0);
+    let mut lasting = 0_u64;
+    let mut most = 0;
     for (is_init, amount) in containers {
         let now = lasting.saturating_add(amount);
         most = now.max(most);

@@ -58,7 +58,8 @@ impl Server {
         pod.activity.cgroup = spare.cgroup;
         pod.deliver_stop();
         if let Some(caller) = pod.starter.take() {
-            let (state, warnings) = (pod.container.state.clone(), std::mem::take(&mut pod.container.warnings));
+            let state = pod.container.state.clone();
+            let warnings = std::mem::take(&mut pod.container.warnings);
             let event = Event::Started(state.clone());
             self.report_activity(number);
             self.reply(caller, Ok(Reply::Started { state, warnings }));

@@ -117,13 +117,15 @@ impl PluginComparer {
     pub async fn compare(&self, name: &str, spec: &PluginSpec, most: usize) -> NodeDiff {
         // The semaphore is never closed.
         let _turn = self.turns.acquire().await;
-        let (candidate, slot) = (self.host.candidate(name, spec), spec.slot.clone());
+        let candidate = self.host.candidate(name, spec);
+        let slot = spec.slot.clone();
         let compared = async {
             match spec.world {
                 World::Network => self.compare_in::<NetworkPlugin>(candidate.await?, slot, most).await,
                 World::Ingress => self.compare_in::<IngressPlugin>(candidate.await?, slot, most).await,
                 World::Ipam => {
-                    let (candidate, ipam) = (candidate.await?, self.ipam.clone());
+                    let candidate = candidate.await?;
+                    let ipam = self.ipam.clone();
                     let compare = move || {
                         // Pods must not wait for the comparison, so the lock ends before it.
                         let comparison = ipam.slot.lock().comparison(most);
@@ -266,7 +268,8 @@ impl<P: ComparableWorld> ComparisonInputs<P> {
 /// Lets a fresh plugin plan for all objects. Blocks.
 fn ask<P: ComparableWorld>(mut plugin: P, inputs: &ComparisonInputs<P>, most: usize) -> Result<NodeDiff, CallError> {
     tables::start(&mut plugin, &inputs.me, &inputs.taken)?;
-    let (mut wanted, asked) = (Tables::default(), Instant::now());
+    let mut wanted = Tables::default();
+    let asked = Instant::now();
     plugin.plan(&inputs.known, P::bounds(&inputs.cluster_bounds), &mut wanted)?;
     Ok(NodeDiff {
         micros: asked.elapsed().as_secs_f64() * 1e6,

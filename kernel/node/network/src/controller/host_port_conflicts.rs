@@ -41,7 +41,8 @@ impl HostPortConflicts {
             let Some(user) = part.or_else(|| service_at(port, bounds, slots)) else {
                 continue;
             };
-            let (number, protocol) = (port.number, word(port.protocol));
+            let number = port.number;
+            let protocol = word(port.protocol);
             let message = format!(
                 "hostPort {number}/{protocol} does not reach the pod, because {user} uses it: choose another port"
             );

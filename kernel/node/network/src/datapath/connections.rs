@@ -89,7 +89,8 @@ impl Connections {
     }
 
     fn look(&mut self, socket: &mut Socket, now: &Frontends, services: &[Range]) -> io::Result<()> {
-        let (fresh, again) = (std::mem::take(&mut self.left), std::mem::take(&mut self.again));
+        let fresh = std::mem::take(&mut self.left);
+        let again = std::mem::take(&mut self.again);
         let unanswered = std::mem::take(&mut self.unanswered);
         let own = if fresh.is_at_node() || again.is_at_node() {
             own_addresses()?

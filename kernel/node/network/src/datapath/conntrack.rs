@@ -107,7 +107,8 @@ pub(super) struct Connection<'a> {
 
 impl<'a> Connection<'a> {
     fn read(body: &'a [u8]) -> Option<Self> {
-        let (original, reply) = (attribute(body, ORIGINAL)?, attribute(body, REPLY)?);
+        let original = attribute(body, ORIGINAL)?;
+        let reply = attribute(body, REPLY)?;
         let transport = attribute(original, TRANSPORT)?;
         Some(Connection {
             body,

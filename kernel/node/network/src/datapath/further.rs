@@ -22,7 +22,8 @@ impl FurtherClusterIps {
         if settings.service_ranges.iter().any(|range| range.contains(address)) {
             return false;
         }
-        let (prefix, before) = (address.width(), self.0.len());
+        let prefix = address.width();
+        let before = self.0.len();
         let range = Range { address, prefix };
         let mut keys = self.0.remove(&range).unwrap_or_default();
         keys.remove(key);

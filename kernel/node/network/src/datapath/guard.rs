@@ -70,7 +70,8 @@ pub fn create_guard(settings: &Settings) -> io::Result<OwnedFd> {
         batch.chain(name, Some(HookPoint { hook, priority, is_nat }));
         rules.iter().for_each(|rule| batch.rule(name, rule));
     };
-    let (drop, unmark) = (drop_unchecked(), rule([has_mark(true), set_checked(false)]));
+    let drop = drop_unchecked();
+    let unmark = rule([has_mark(true), set_checked(false)]);
     for (name, hook) in [
         ("forwarding", Hook::Forward),
         ("entering", Hook::Input),

@@ -70,7 +70,8 @@ impl HoldingTable {
         }
         let mut batch = Batch::new(&self.name, None);
         for key in self.held.symmetric_difference(&held) {
-            let (set, element) = (named(HELD, family(key)), Element::key(bytes(key)));
+            let set = named(HELD, family(key));
+            let element = Element::key(bytes(key));
             if held.contains(key) {
                 batch.add(&set, [(u32::MAX, &element)]);
             } else {

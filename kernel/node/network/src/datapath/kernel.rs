@@ -196,7 +196,8 @@ impl KernelDatapath {
     /// Removes connections to removed backends, so that they get others. Changes call this themselves, but two scans
     /// need a pause in between.
     pub fn forget(&mut self) {
-        let (frontends, services) = (&self.state.frontends, &self.settings.service_ranges);
+        let frontends = &self.state.frontends;
+        let services = &self.settings.service_ranges;
         self.connections.forget(&mut self.socket, frontends, services);
     }
 
@@ -214,7 +215,8 @@ impl KernelDatapath {
         &mut self,
         change: impl FnOnce(&mut State, &Settings, &mut Changes) -> Result<(), DatapathError>,
     ) -> Result<ChangeResult, DatapathError> {
-        let (mut next, mut changes) = (self.state.clone(), Changes::default());
+        let mut next = self.state.clone();
+        let mut changes = Changes::default();
         change(&mut next, &self.settings, &mut changes)?;
         let Some(known) = self.known else {
             // There is no table yet.

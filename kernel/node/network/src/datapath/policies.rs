@@ -338,7 +338,8 @@ fn within((protocol, first, last): (u8, u16, u16)) -> Vec<Expression> {
     ];
     if (first, last) != (0, u16::MAX) {
         expressions.push(Expression::Payload(Layer::Transport, 2, 2, SCRATCH));
-        let (first, last) = (first.to_be_bytes().to_vec(), last.to_be_bytes().to_vec());
+        let first = first.to_be_bytes().to_vec();
+        let last = last.to_be_bytes().to_vec();
         expressions.push(Expression::Within(SCRATCH, first, last));
     }
     expressions

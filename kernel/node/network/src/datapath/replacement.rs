@@ -21,7 +21,8 @@ fn copy_of(chain: &str) -> String {
 /// Adds the copies to the batch that creates the table.
 pub(super) fn add_copies(table: &Changes, batch: &mut Batch) {
     for (name, point, rules) in table.base_chains() {
-        let (name, priority) = (copy_of(name), point.priority + PRIORITY_OFFSET);
+        let name = copy_of(name);
+        let priority = point.priority + PRIORITY_OFFSET;
         batch.chain(&name, Some(HookPoint { priority, ..point }));
         rules.iter().for_each(|rule| batch.rule(&name, rule));
     }

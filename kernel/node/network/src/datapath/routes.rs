@@ -221,7 +221,9 @@ impl Routes {
         if header.protocol != PROTOCOL || header.table != RouteHeader::RT_TABLE_MAIN {
             return None;
         }
-        let (mut destination, mut index, mut source) = (None, None, None);
+        let mut destination = None;
+        let mut index = None;
+        let mut source = None;
         let address = |address: &RouteAddress| match address {
             RouteAddress::Inet(address) => Some(IpAddr::V4(*address)),
             RouteAddress::Inet6(address) => Some(IpAddr::V6(*address)),

@@ -184,7 +184,8 @@ impl<K: Ord + Clone> IdAllocator<K> {
 
     /// Returns the touched keys that are newly used, and those that are no longer used, whose numbers are released.
     pub(super) fn settle(&mut self, before: &Self, touched: TouchedIds<K>) -> IdChanges<K> {
-        let (mut fresh, mut gone) = (Vec::new(), Vec::new());
+        let mut fresh = Vec::new();
+        let mut gone = Vec::new();
         for key in touched {
             let Some((number, users)) = self.known.get(&key).copied() else {
                 continue;

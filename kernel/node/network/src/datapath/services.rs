@@ -179,7 +179,8 @@ impl FrontendState {
 
     /// Returns the frontend's map elements.
     pub(super) fn elements(&self, key: &FrontendKey, of: &Frontends) -> Elements {
-        let (own, family) = (bytes(key), family(key));
+        let own = bytes(key);
+        let family = family(key);
         let mut found = BTreeMap::new();
         let mut put = |name: String, element: Element| found.insert((name, element.key.clone()), element);
         for (side, by, placed) in self.sides() {

@@ -107,7 +107,9 @@ impl State {
         changes: &mut Changes,
     ) -> Result<(), DatapathError> {
         let mut routes = self.routes.clone();
-        let (mut frontends, mut peers, mut rules) = (Vec::new(), Vec::new(), Vec::new());
+        let mut frontends = Vec::new();
+        let mut peers = Vec::new();
+        let mut rules = Vec::new();
         for (key, entry) in changed {
             match (key, entry) {
                 (EntryKey::Route(range), Some(_)) => drop(routes.insert(*range)),
@@ -123,7 +125,8 @@ impl State {
         if routes != self.routes {
             self.change_routes(routes, settings, changes);
         }
-        let (mut further, mut has_other_addresses) = (self.further.clone(), false);
+        let mut further = self.further.clone();
+        let mut has_other_addresses = false;
         for (key, frontend) in &frontends {
             has_other_addresses |= further.set(key, *frontend, settings);
         }
@@ -152,7 +155,8 @@ impl State {
         changes: &mut Changes,
     ) -> Result<(), DatapathError> {
         let before = std::mem::replace(&mut self.pods, pods);
-        let (old, new) = ((&before, rules_before), (&self.pods, &self.policies));
+        let old = (&before, rules_before);
+        let new = (&self.pods, &self.policies);
         pods::change(keys, old, new, changes).map_err(|(pod, why)| unfit((EntryKey::Rules(pod), why)))
     }
 
@@ -162,7 +166,8 @@ impl State {
         changed: impl Iterator<Item = (&'a PodKey, Option<&'a PodLink>)>,
         changes: &mut Changes,
     ) -> Result<(), DatapathError> {
-        let (mut next, mut keys) = (self.pods.clone(), Vec::new());
+        let mut next = self.pods.clone();
+        let mut keys = Vec::new();
         for (key, link) in changed {
             next.set(key, link);
             keys.push(key.clone());

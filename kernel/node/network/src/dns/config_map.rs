@@ -18,7 +18,8 @@ pub fn selections() -> [Selection; 3] {
 
 /// Applies each version of the ConfigMaps, for as long as the future is polled.
 pub async fn follow(plane: ControlPlane, names: Arc<DnsNames>, writer: BatchWriter) {
-    let (mut watches, mut receivers) = (Vec::new(), Vec::new());
+    let mut watches = Vec::new();
+    let mut receivers = Vec::new();
     for (at, selection) in selections().into_iter().enumerate() {
         let (revisions, receiver) = mpsc::channel(1);
         watches.push(watch_revisions(plane.clone(), selection, revisions));
@@ -27,7 +28,8 @@ pub async fn follow(plane: ControlPlane, names: Arc<DnsNames>, writer: BatchWrit
 
     let apply = async move {
         let mut revisions = stream::select_all(receivers);
-        let (mut maps, mut is_listed) = (NAMES.map(|_| None), NAMES.map(|_| false));
+        let mut maps = NAMES.map(|_| None);
+        let mut is_listed = NAMES.map(|_| false);
         let mut reported = BTreeSet::new();
         while let Some((at, events)) = revisions.next().await {
             (maps[at], is_listed[at]) = (latest(events), true);

@@ -12,7 +12,8 @@ use std::net::{IpAddr, Ipv4Addr};
 pub fn of_service(service: &Object) -> Result<ServiceFacts, ApiError> {
     let spec: ServiceSpec = service.field("spec")?;
     let ports = spec.ports.iter().flatten().map(|port| {
-        let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());
+        let name = port.name.as_deref();
+        let protocol = port.protocol.as_deref();
         port_of(name, protocol, port.port)
     });
     Ok(ServiceFacts {
@@ -70,7 +71,8 @@ pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
         .field::<Vec<EndpointPort>>(EndpointSlice::PORTS.name)?
         .into_iter()
         .filter_map(|port| {
-            let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());
+            let name = port.name.as_deref();
+            let protocol = port.protocol.as_deref();
             Some(port_of(name, protocol, port.port?))
         });
     let endpoints = endpoints::of(slice)?.into_iter().filter_map(|endpoint| {
@@ -101,7 +103,8 @@ pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
 /// Replaces the loopback addresses of a slice, at which a client would reach itself. A pod with `hostNetwork` has 127.0.0.1 on a node
 /// with that address, and pods reach it at their gateway. They reach no other such endpoint.
 pub fn without_loopback(mut slice: SliceFacts, gateway: Ipv4Addr) -> SliceFacts {
-    let (localhost, gateway) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(gateway));
+    let localhost = IpAddr::from(Ipv4Addr::LOCALHOST);
+    let gateway = IpAddr::from(gateway);
     for endpoint in &mut slice.endpoints {
         for address in endpoint.addresses.iter_mut().filter(|address| **address == localhost) {
             *address = gateway;

@@ -122,7 +122,8 @@ impl NameFile {
         loop {
             self.changed.notified().await;
             sleep(WRITE_DELAY).await;
-            let (file, began) = (self.clone(), tokio::time::Instant::now());
+            let file = self.clone();
+            let began = tokio::time::Instant::now();
             let _ = spawn_blocking(move || file.store(false)).await;
             sleep(MAX_PAUSE.min(began.elapsed() * PAUSE_FACTOR)).await;
         }

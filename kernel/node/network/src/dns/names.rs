@@ -83,8 +83,10 @@ impl DnsNames {
 
     /// Applies the ConfigMaps with the settings, of which earlier ones take precedence. Returns the warning of each about its mistakes.
     pub fn configure(&self, maps: &[&Object]) -> Vec<Option<String>> {
-        let (before, own) = (self.row::<DnsForwarding>(), self.row::<DnsServiceAddresses>());
-        let (mut settings, mut warnings) = (Settings::default(), Vec::new());
+        let before = self.row::<DnsForwarding>();
+        let own = self.row::<DnsServiceAddresses>();
+        let mut settings = Settings::default();
+        let mut warnings = Vec::new();
         for map in maps {
             let read = Settings::read(map, &before, &own);
             warnings.push(read.warning());

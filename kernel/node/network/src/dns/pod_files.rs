@@ -158,7 +158,8 @@ fn resolv_conf(pod: &Pod, dns: &ClusterDns, of_node: &NodeFiles) -> ResolvConf {
         },
     };
     if let Some(config) = &spec.dns_config {
-        let (servers, searches) = (config.nameservers.as_deref(), config.searches.as_deref());
+        let servers = config.nameservers.as_deref();
+        let searches = config.searches.as_deref();
         all.extend(servers.unwrap_or_default(), searches.unwrap_or_default());
         for option in config.options.iter().flatten() {
             if let Some(name) = option.name.as_deref().filter(|name| !name.is_empty()) {

@@ -40,7 +40,8 @@ impl Settings {
     /// Reads a ConfigMap. A list without a valid server keeps those of `before`, so that a mistake does not send private
     /// names to public servers. `own` are addresses that lead to the node's DNS server.
     pub fn read(map: &Object, before: &Forwarding, own: &[SocketAddr]) -> Self {
-        let (mut data, mut settings) = (map.field_value("data"), Settings::default());
+        let mut data = map.field_value("data");
+        let mut settings = Settings::default();
         let is_of_coredns = CONFIG_MAPS.contains(&map.metadata.name.as_str());
         let translation = is_of_coredns.then(|| Translation::of(&data));
         if let Some(translation) = &translation {

@@ -38,7 +38,8 @@ impl Chain {
     /// None: the program is not installed, or cannot read the chain.
     pub fn read(name: ChainName) -> Option<Self> {
         let listing = name.run("-S", "").ok()?;
-        let (policy, rule) = (format!("-P {} DROP", name.chain), format!("-A {} ", name.chain));
+        let policy = format!("-P {} DROP", name.chain);
+        let rule = format!("-A {} ", name.chain);
         let rules = listing.lines().filter_map(|line| line.strip_prefix(&rule));
         Some(Chain {
             name,

@@ -48,7 +48,8 @@ fn closes_services(chain: &Chain, shared: &[Chain], owned: &[Firewall]) -> bool 
 /// Returns the chains of iptables that may drop by default, and the other firewalls. Starts no program on a host
 /// without a firewall.
 fn detect(with_v6: bool) -> (Vec<Chain>, Vec<Firewall>) {
-    let (mut shared, mut owned) = (Chain::legacy(with_v6), Vec::new());
+    let mut shared = Chain::legacy(with_v6);
+    let mut owned = Vec::new();
     let chains = dropping_chains().inspect_err(|error| tracing::debug!(%error, "cannot list the host's firewall"));
     for chain in chains.iter().flatten().filter(|chain| with_v6 || chain.family != "ip6") {
         match Chain::of_nftables(chain) {
@@ -228,7 +229,8 @@ impl HostFirewall {
         let mut names = std::mem::take(&mut self.opened);
         names.extend(detect(self.with_v6).0.iter().map(|chain| chain.name));
         for chain in names.into_iter().filter_map(Chain::read) {
-            let (mut rules, of_services) = (self.rules_of(&chain), self.service_rules_of(&chain));
+            let mut rules = self.rules_of(&chain);
+            let of_services = self.service_rules_of(&chain);
             rules.extend(of_services.iter().map(String::as_str));
             if let Err(error) = chain.remove(&rules, self.comment.as_deref()) {
                 tracing::warn!(%chain, %error, "cannot remove the node's rules from the host's firewall");

@@ -17,7 +17,8 @@ impl IngressAddresses {
     /// are.
     fn with_both_families(&self, addresses: &[IpAddr]) -> IngressAddresses {
         let one = |place: &SocketAddr| {
-            let (at, port) = (place.ip(), place.port());
+            let at = place.ip();
+            let port = place.port();
             let is_known = !at.is_loopback() && !at.is_unspecified();
             let others = addresses
                 .iter()

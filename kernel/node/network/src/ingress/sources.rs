@@ -76,7 +76,8 @@ pub fn read(source: &CredentialSource, object: &Object) -> Option<Credential> {
     };
     Some(match source {
         CredentialSource::Certificate(_) => {
-            let (cert_pem, key_pem) = (data.remove("tls.crt")?, data.remove("tls.key")?);
+            let cert_pem = data.remove("tls.crt")?;
+            let key_pem = data.remove("tls.key")?;
             Credential::Certificate(KeyPair { cert_pem, key_pem }.into())
         }
         CredentialSource::Authority(_) => Credential::Authority(data.remove("ca.crt")?),

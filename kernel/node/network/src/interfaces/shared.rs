@@ -79,7 +79,8 @@ impl SharedVethPair {
     }
 
     fn connect_here(&self, namespace: &File) -> Result<(), InterfaceError> {
-        let (pair, is_dual) = (self.pair(), self.range.ranges().is_dual());
+        let pair = self.pair();
+        let is_dual = self.range.ranges().is_dual();
         let (mut node, _) = pair.create(namespace)?;
         if is_dual {
             // Linux has no setting against IPv6 redirects, but sends them only from a link-local address.

@@ -229,7 +229,8 @@ pub fn mtu() -> u32 {
     let routes = fs::read_to_string("/proc/thread-self/net/route").unwrap_or_default();
     let uplink = routes.lines().skip(1).find_map(|line| {
         let mut fields = line.split_whitespace();
-        let (name, destination) = (fields.next()?, fields.next()?);
+        let name = fields.next()?;
+        let destination = fields.next()?;
         (destination == "00000000").then(|| name.to_owned())
     });
     // Ask the kernel, since /sys may belong to another network namespace.

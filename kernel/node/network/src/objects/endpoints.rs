@@ -104,7 +104,8 @@ impl ReadyPods {
     /// Applies a change of the EndpointSlices.
     pub fn take(&self, change: &WatchEvent) {
         let mut slices = self.slices.lock();
-        let (mut old, mut new) = (Vec::new(), BTreeSet::new());
+        let mut old = Vec::new();
+        let mut new = BTreeSet::new();
         match change {
             WatchEvent::Applied(object) => {
                 let (Ok(key), Ok(endpoints)) = (object.key(), self.candidates(object)) else {
@@ -113,7 +114,8 @@ impl ReadyPods {
                 old.extend(slices.remove(&key));
                 new = self.pods_in(&endpoints);
                 if !new.is_empty() {
-                    let (uid, pods) = (object.metadata.uid.clone(), new.clone());
+                    let uid = object.metadata.uid.clone();
+                    let pods = new.clone();
                     slices.insert(key, Slice { uid, pods });
                 }
             }

@@ -47,7 +47,8 @@ pub fn report_failure(assignments: &Assignments, slot: &str, why: &str) {
 /// Confirms filters once the worker has loaded them, so that the first request after an activation meets the new filter.
 async fn confirm_loaded(data_plane: DataPlane, mut committed: watch::Receiver<Vec<Arc<Plugin>>>) {
     while committed.changed().await.is_ok() {
-        let (plugins, data_plane) = (committed.borrow_and_update().clone(), data_plane.clone());
+        let plugins = committed.borrow_and_update().clone();
+        let data_plane = data_plane.clone();
         let _ = sampan_tasks::spawn_blocking(move || data_plane.wait_until_applied()).await;
         plugins.iter().for_each(|plugin| plugin.confirm());
     }
@@ -111,7 +112,8 @@ impl FilterPlugins {
             else {
                 continue;
             };
-            let (digest, config) = (plugin.spec.digest.clone(), plugin.spec.config.clone());
+            let digest = plugin.spec.digest.clone();
+            let config = plugin.spec.config.clone();
             changes.set_with::<Filters>(slot, &FilterSettings { digest, config }, code);
             self.published.insert(slot.clone());
             self.uncommitted.push(plugin.clone());

@@ -156,7 +156,8 @@ impl Ipam {
         if let Some(has) = has {
             return Ok(has);
         }
-        let (mut planned, mut known) = (self.planned.subscribe(), self.known.subscribe());
+        let mut planned = self.planned.subscribe();
+        let mut known = self.known.subscribe();
         if timeout(PLAN_TIMEOUT, planned.wait_for(|planned| *planned))
             .await
             .is_err()

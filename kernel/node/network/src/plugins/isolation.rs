@@ -54,7 +54,8 @@ impl State {
         };
         let mut has_changed = false;
         for pod in changed {
-            let (before, uid) = (self.uids.remove(&pod), uid_of(&pod));
+            let before = self.uids.remove(&pod);
+            let uid = uid_of(&pod);
             has_changed |= before != uid;
             if let Some(before) = before {
                 planned.remove(&before);
@@ -149,7 +150,8 @@ impl Isolation {
         if &*key.resource == "pods" && namespaces.contains_key(&*key.namespace) {
             changed.take_if(|changed| changed.len() >= MAX_CHANGED);
             if let Some(changed) = changed {
-                let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
+                let namespace = key.namespace.to_string();
+                let name = key.name.to_string();
                 changed.insert(PodKey { namespace, name });
             }
         }

@@ -102,7 +102,8 @@ fn read(path: &Path) -> io::Result<Restored> {
         return Err(io::Error::other(format!("unknown version {}", file.version)));
     }
     let records = file.id.map(|id| journal::read(&journal_of(path), id)).transpose()?;
-    let (mut datapath, mut routing) = (Vec::new(), Vec::new());
+    let mut datapath = Vec::new();
+    let mut routing = Vec::new();
     for record in records.into_iter().flatten() {
         datapath.extend(record.datapath);
         routing.extend(record.routing);

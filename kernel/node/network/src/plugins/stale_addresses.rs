@@ -106,7 +106,8 @@ impl StaleAddresses {
         if std::mem::replace(&mut self.is_settled, true) {
             return;
         }
-        let (before, mut fresh) = (self.absences.clone(), self.unreachable.clone());
+        let before = self.absences.clone();
+        let mut fresh = self.unreachable.clone();
         for absence in &mut self.absences {
             absence.nodes.retain(|node| fresh.remove(node));
         }
@@ -135,7 +136,8 @@ impl StaleAddresses {
             .holders
             .iter()
             .map(|(address, (namespace, _))| (*address, namespace.clone()));
-        let (addresses, is_full) = (BTreeMap::from_iter(addresses), self.absences.len() >= MAX_ABSENCES);
+        let addresses = BTreeMap::from_iter(addresses);
+        let is_full = self.absences.len() >= MAX_ABSENCES;
         match self.absences.last_mut() {
             Some(last) if is_full || last.addresses == addresses => {
                 last.nodes.extend(nodes);
@@ -148,7 +150,8 @@ impl StaleAddresses {
     /// Returns what a new pod of this namespace could inherit with a free address.
     pub fn risk(&self, address: Ipv4Addr, namespace: &str, now: Instant) -> Option<Risk> {
         let of_absence = |absence: &Absence| {
-            let (known, node) = (absence.addresses.get(&address)?, absence.nodes.first()?.clone());
+            let known = absence.addresses.get(&address)?;
+            let node = absence.nodes.first()?.clone();
             Some(if known == namespace {
                 Risk::SameNamespace(node)
             } else {
@@ -156,7 +159,8 @@ impl StaleAddresses {
             })
         };
         let recent = self.holders.get(&address).and_then(|(last, released)| {
-            let (released, is_of_other_namespace) = (released.filter(|at| now < *at + NOTICE_TIME)?, last != namespace);
+            let released = released.filter(|at| now < *at + NOTICE_TIME)?;
+            let is_of_other_namespace = last != namespace;
             Some(Risk::Recent {
                 released,
                 is_of_other_namespace,

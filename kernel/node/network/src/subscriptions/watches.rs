@@ -114,7 +114,8 @@ impl Follower {
         let subscriber = Arc::new(move |update| follower.send(update));
         let mut pods = JoinedPods::new(&self.node, self.whole.contains(PODS), subscriber);
         let mut sources = StreamMap::from_iter(SOURCES.map(|resource| (resource, self.watch_resource(resource))));
-        let (mut peers, mut deadline) = (StreamMap::<PeerSelection, Revisions>::new(), None);
+        let mut peers = StreamMap::<PeerSelection, Revisions>::new();
+        let mut deadline = None;
         loop {
             tokio::select! {
                 Some((resource, events)) = sources.next() => pods.take_source(resource, events),

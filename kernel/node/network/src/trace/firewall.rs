@@ -32,7 +32,8 @@ impl TraceContext<'_> {
 }
 
 fn undecided(firewall: &Firewall, packet: Packet, way: Option<u32>) -> TraceStep {
-    let (chain, to) = (&firewall.chain, format_destination(packet));
+    let chain = &firewall.chain;
+    let to = format_destination(packet);
     let text = format!("{chain} drops packets by default: this one reaches {to} only if a rule of yours admits it");
     step("firewall", text, Verdict::GoesOn, way)
 }

@@ -67,7 +67,8 @@ impl TraceContext<'_> {
         match self.route(packet.destination) {
             None => stops(format!("no node has {}", packet.destination)),
             Some(route) if Some(&*route.via) == from => {
-                let (to, via) = (packet.destination, &route.via);
+                let to = packet.destination;
+                let via = &route.via;
                 stops(format!("the route to {to} leads back to {via}: dropped"));
             }
             Some(route) => {

@@ -56,7 +56,8 @@ impl TraceContext<'_> {
             return true;
         }
         let named = isolating(self.objects, &pod.key(), direction);
-        let (of, port) = (format_policies(&named), packet.port);
+        let of = format_policies(&named);
+        let port = packet.port;
         let text = match rules.len() {
             0 => format!("no rule in {of}: nothing is allowed {toward} {other}"),
             _ => format!("no rule of {of} allows it {toward} {other}, port {port}"),

@@ -58,7 +58,8 @@ impl Waking {
     /// `on_listen` is called when the first backend of a held frontend accepts connections. Must be called within a tokio
     /// runtime.
     pub fn new(plane: &ControlPlane, on_listen: impl Fn(FrontendKey, SocketAddr) + Send + Sync + 'static) -> Self {
-        let (plane, runtime) = (plane.clone(), Handle::current());
+        let plane = plane.clone();
+        let runtime = Handle::current();
         Waking {
             runtime: runtime.clone(),
             on_listen: Arc::new(on_listen),

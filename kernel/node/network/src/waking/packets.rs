@@ -118,10 +118,8 @@ fn frontends(packet: &[u8]) -> Option<[FrontendKey; 2]> {
         132 => Protocol::Sctp,
         _ => return None,
     };
-    let (address, port) = (
-        Address::from(address),
-        u16::from_be_bytes(*packet.get(header + 2..)?.first_chunk()?),
-    );
+    let address = Address::from(address);
+    let port = u16::from_be_bytes(*packet.get(header + 2..)?.first_chunk()?);
     let destinations = [Destination::Address(address), Destination::Node(address.family())];
     Some(destinations.map(|destination| FrontendKey::new(destination, port, protocol)))
 }

@@ -102,7 +102,8 @@ impl PluginHost {
         let PluginSpec {
             world, digest, config, ..
         } = plugin.spec.clone();
-        let (engine, mut limits) = (self.engine.clone(), self.engine.limits(world));
+        let engine = self.engine.clone();
+        let mut limits = self.engine.limits(world);
         if world == sampan_api::plugin::World::Ingress {
             limits.answer = crate::ingress::MAX_ANSWER_BYTES;
         }
@@ -115,7 +116,8 @@ impl PluginHost {
                     .map_err(LoadError::Fetch)?,
             ),
         };
-        let (compile, started) = (self.compilers.lock().get(&world).cloned(), Instant::now());
+        let compile = self.compilers.lock().get(&world).cloned();
+        let started = Instant::now();
         let compiled = sampan_tasks::spawn_blocking(move || -> Result<Code, LoadError> {
             if engine.precompiled().digest_of(&bytes) != digest {
                 return Err(LoadError::Invalid(format!(
@@ -130,7 +132,8 @@ impl PluginHost {
         let code = compiled
             .await
             .map_err(|error| LoadError::Invalid(error.to_string()))??;
-        let (digest, elapsed) = (&plugin.spec.digest, started.elapsed());
+        let digest = &plugin.spec.digest;
+        let elapsed = started.elapsed();
         tracing::info!(plugin = plugin.name, digest, ?elapsed, "loaded a plugin");
         Ok(code)
     }

@@ -49,7 +49,9 @@ impl PluginHost {
     }
 
     pub(super) async fn slot_of(self: &Arc<Self>, objects: &[Object]) -> Result<OnDemandSlot, ApiError> {
-        let (mut deciding, mut shadow, mut plugins) = (Vec::new(), None, Vec::new());
+        let mut deciding = Vec::new();
+        let mut shadow = None;
+        let mut plugins = Vec::new();
         for (mode, plugin) in objects.iter().filter_map(|object| self.plugin_of(object)) {
             match mode {
                 Mode::Active | Mode::LastGood => deciding.push(((plugin.is_given_up(), mode != Mode::Active), plugin)),
@@ -142,7 +144,9 @@ impl OnDemandSlot {
         if let Some(shadow) = self.shadow.clone()
             && let Ok(permit) = self.host.shadow_calls.clone().try_acquire_owned()
         {
-            let (host, about, active) = (self.host.clone(), about.to_owned(), text(&answer));
+            let host = self.host.clone();
+            let about = about.to_owned();
+            let active = text(&answer);
             // In a task of its own the shadow delays no caller.
             sampan_tasks::spawn(async move {
                 let Ok(loaded) = host.fetched(&shadow).await else {

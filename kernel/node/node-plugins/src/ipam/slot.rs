@@ -118,7 +118,8 @@ impl IpamSlot {
     /// Returns a function that compares a plugin with the running one, in at most `most` rows: a fresh instance of each
     /// assigns addresses to the present pods again. It changes nothing, and does not need the slot.
     pub fn comparison(&self, most: usize) -> impl FnOnce(&Loaded) -> NodeDiff + use<> {
-        let (me, active) = (self.me.clone(), self.active.plugin().cloned());
+        let me = self.me.clone();
+        let active = self.active.plugin().cloned();
         let mut holders = Vec::from_iter(self.holders.values().cloned());
         holders.sort_by_key(|holder| holder.address);
         move |candidate: &Loaded| {
@@ -126,7 +127,8 @@ impl IpamSlot {
             let now = loaded.and_then(|loaded| assign_again(&loaded, &me, &holders).ok());
             let present = |holder: &Holder| (key(&holder.pod), Ipv4Addr::from(holder.address).to_string());
             let now = now.unwrap_or_else(|| holders.iter().map(present).collect());
-            let (mut diff, started) = (NodeDiff::default(), Instant::now());
+            let mut diff = NodeDiff::default();
+            let started = Instant::now();
             match assign_again(candidate, &me, &holders) {
                 Ok(then) => comparison::add_table(&mut diff, "addresses", &now, &then, most),
                 Err(error) => diff.refused = error.to_string(),

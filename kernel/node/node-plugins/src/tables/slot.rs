@@ -151,7 +151,8 @@ impl<P: Planner> Slot<P> {
             shadow.runner.stop();
         }
         keys.extend(shadow.ask(objects, bounds).iter().map(P::Entry::key_of));
-        let (active, own) = (&self.active.sum, &shadow.sum);
+        let active = &self.active.sum;
+        let own = &shadow.sum;
         if let Some(plugin) = shadow.runner.plugin()
             && self.active.runner.running().is_some()
             && let Some(key) = keys.iter().find(|key| active.get(key) != own.get(key))

@@ -88,7 +88,8 @@ impl<P: Planner> Slots<P> {
 
     /// Starts the plugins that the Plugin objects assign, and removes slots without a plugin.
     pub fn assign(&mut self, assignments: &Assignments, me: &Identity) -> Vec<OpOf<P>> {
-        let (mut ops, before) = (Vec::new(), self.by_name.len());
+        let mut ops = Vec::new();
+        let before = self.by_name.len();
         self.by_name.retain(|name, slot| {
             let stays = assignments.get(P::WORLD, name).is_some();
             if !stays {

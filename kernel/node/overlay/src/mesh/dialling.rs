@@ -136,7 +136,8 @@ impl Mesh {
         let Some(known) = &mut self.neighbours[at] else { return };
         known.dial = known.dial.filter(|dial| *dial != number);
         let before = known.link.filter(|before| *before != number);
-        let (peer, address) = (&known.peer.name, link.connection.remote_address());
+        let peer = &known.peer.name;
+        let address = link.connection.remote_address();
         if known.is_standing {
             tracing::info!(peer, %address, "connected");
         } else {

@@ -131,9 +131,11 @@ impl Mesh {
         change: impl FnOnce(&mut Liveness) -> T,
     ) -> Option<T> {
         let known = self.neighbours[at].as_mut()?;
-        let (due, verdict) = (known.liveness.due(), known.liveness.verdict());
+        let due = known.liveness.due();
+        let verdict = known.liveness.verdict();
         let result = change(&mut known.liveness);
-        let (new_due, new_verdict) = (known.liveness.due(), known.liveness.verdict());
+        let new_due = known.liveness.due();
+        let new_verdict = known.liveness.verdict();
         if known.planned && new_verdict != verdict {
             tracing::debug!(peer = known.peer.name, is_silent = ?new_verdict, "the peer's liveness has changed");
             if verdict.is_some() && new_verdict.is_some() {

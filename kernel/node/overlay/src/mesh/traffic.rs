@@ -120,7 +120,8 @@ impl Mesh {
     /// Writes packets for this node to the device if their source belongs to the peer. Returns those for other
     /// destinations, and whether the peer leaves.
     fn take_ours(&mut self, at: usize, notices: &mut Vec<Notice>, sink: &mut Sink<'_>) -> (Vec<TransitPacket>, bool) {
-        let (mut onward, mut is_leaving) = (Vec::new(), false);
+        let mut onward = Vec::new();
+        let mut is_leaving = false;
         if self.joining != Some(at) {
             self.flush(sink);
             self.joining = Some(at);

@@ -11,7 +11,9 @@ pub fn packets(input: &[u8]) -> bool {
     let Some((offload, ip)) = Offload::read(header).zip(Ip::of(packet)) else {
         return false;
     };
-    let (room, mut packet, mut buffer) = (usize::from(*room), packet.to_vec(), GroBuffer::new(true));
+    let room = usize::from(*room);
+    let mut packet = packet.to_vec();
+    let mut buffer = GroBuffer::new(true);
     let mut sink = |_: &[u8], _: &[Bytes]| {};
     let _ = buffer.push(header[0], packet.clone().into(), |_| Ok(()), &mut sink);
     assert!(Ip::of(&too_large(&packet, &ip, room)).is_some());

@@ -145,7 +145,8 @@ fn fragments(packet: &mut [u8], ip: &Ip, room: usize, mut lay: impl FnMut(u8, [&
         return Err(SegmentError::TooLarge);
     }
     let flags = u16::from_be_bytes([header[6], header[7]]);
-    let (more, offset) = (flags & 0x2000, flags & 0x1fff);
+    let more = flags & 0x2000;
+    let offset = flags & 0x1fff;
     // No datagram reaches so far, and the offsets would spill into the flags.
     if usize::from(offset) * 8 + payload.len() > usize::from(u16::MAX) {
         return Err(SegmentError::Malformed);

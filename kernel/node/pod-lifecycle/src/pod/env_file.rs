@@ -34,17 +34,16 @@ pub(super) fn value(selector: &FileKeySelector, volumes: &VolumePaths) -> Result
 
 /// Containers control the volume, so links stay within it, and neither a pipe nor a device is opened.
 fn read(volume: &Path, path: &str) -> io::Result<String> {
-    let (flags, within) = (
-        OFlags::PATH | OFlags::CLOEXEC,
-        ResolveFlags::IN_ROOT | ResolveFlags::NO_XDEV,
-    );
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_XDEV;
     let found = File::from(openat2(File::open(volume)?, path, flags, Mode::empty(), within)?);
     let metadata = found.metadata()?;
     if !metadata.is_file() || metadata.len() > MAX_BYTES {
         return Err(io::Error::other("expected a regular file of at most 1 MiB"));
     }
 
-    let (file, mut bytes) = (File::open(format!("/proc/self/fd/{}", found.as_raw_fd()))?, Vec::new());
+    let file = File::open(format!("/proc/self/fd/{}", found.as_raw_fd()))?;
+    let mut bytes = Vec::new();
     file.take(MAX_BYTES).read_to_end(&mut bytes)?;
     match encoding_rs::UTF_8.decode(&bytes) {
         (text, _, false) => Ok(text.into_owned()),

@@ -119,10 +119,8 @@ pub fn formatted(name: &str, amount: u64) -> Quantity {
 }
 
 fn parse(owner: &str, resources: core::ResourceRequirements) -> Result<Limits, ConfigError> {
-    let (limits, requests) = (
-        resources.limits.unwrap_or_default(),
-        resources.requests.unwrap_or_default(),
-    );
+    let limits = resources.limits.unwrap_or_default();
+    let requests = resources.requests.unwrap_or_default();
     let read = |name: &str, own: &std::collections::BTreeMap<_, _>| -> Result<Option<u64>, ConfigError> {
         let Some(quantity) = own.get(name) else { return Ok(None) };
         let quantity: &Quantity = quantity;

@@ -49,7 +49,8 @@ fn read(spec: &NetworkPolicySpec) -> Option<(LabelSelector, [Effect; 2])> {
         }
     };
 
-    let (mut ingress, mut egress) = (spec.ingress.iter().flatten(), spec.egress.iter().flatten());
+    let mut ingress = spec.ingress.iter().flatten();
+    let mut egress = spec.egress.iter().flatten();
     let admits_all = ingress.any(|rule| is_empty(&rule.from) && is_empty(&rule.ports));
     let reaches_all = egress.any(|rule| is_empty(&rule.to) && is_empty(&rule.ports));
     let effects = [
@@ -63,7 +64,8 @@ fn read(spec: &NetworkPolicySpec) -> Option<(LabelSelector, [Effect; 2])> {
 /// Returns the name of a policy that forbids some connection of a pod.
 pub fn restricting<'a>(policies: &'a [Policy], pod: &Pod) -> Option<&'a str> {
     let none = BTreeMap::new();
-    let (namespace, labels) = (pod.metadata.namespace.as_deref(), pod.metadata.labels.as_ref());
+    let namespace = pod.metadata.namespace.as_deref();
+    let labels = pod.metadata.labels.as_ref();
     let selects = |policy: &&Policy| {
         namespace == Some(policy.namespace.as_str()) && policy.selector.matches(labels.unwrap_or(&none))
     };

@@ -85,7 +85,8 @@ impl ResourceConfig {
     /// Returns what the policies pin for each container, in the order of their starts; none if they pin nothing.
     pub fn requests(&self, pod: &Pod, is_device: impl Fn(&str) -> bool) -> Vec<Request> {
         let Some(spec) = &pod.spec else { return Vec::new() };
-        let (policies, is_pinned) = (&self.policies, can_be_pinned(pod));
+        let policies = &self.policies;
+        let is_pinned = can_be_pinned(pod);
         let pinned = |(name, text): (&str, &str)| {
             let amount = quantity::amount(name, text).unsigned_abs();
             let (applies, resource, unit) = match (name, memory_resource(name)) {

@@ -54,10 +54,8 @@ pub fn apparmor(pod: &Pod, container: &core::Container) -> Result<AppArmorReques
     fn of_field(profile: &core::AppArmorProfile) -> (&str, &str) {
         (&profile.type_, profile.localhost_profile.as_deref().unwrap_or_default())
     }
-    let (annotations, key) = (
-        &pod.metadata.annotations,
-        format!("{APPARMOR_ANNOTATION}{}", container.name),
-    );
+    let annotations = &pod.metadata.annotations;
+    let key = format!("{APPARMOR_ANNOTATION}{}", container.name);
     let annotated = annotations.as_ref().and_then(|all| all.get(&key));
     let annotated = annotated
         .filter(|text| !text.is_empty())

@@ -20,7 +20,8 @@ pub fn routes(
     environment: &BTreeMap<String, String>,
 ) -> Result<Vec<Route>, ConfigError> {
     let values = values(defaults, environment)?;
-    let (mut routes, mut left) = (Vec::new(), MAX_BYTES);
+    let mut routes = Vec::new();
+    let mut left = MAX_BYTES;
     for component in components {
         let settings = &component.settings;
         let failed = |reason: String| {
@@ -58,7 +59,8 @@ fn values<'a>(
     defaults: &'a BTreeMap<String, Option<String>>,
     environment: &'a BTreeMap<String, String>,
 ) -> Result<Values<'a>, ConfigError> {
-    let (mut values, mut missing) = (Values::new(), Vec::new());
+    let mut values = Values::new();
+    let mut missing = Vec::new();
     for (name, default) in defaults {
         let variable = format!("{VARIABLE_PREFIX}{}", name.to_ascii_uppercase());
         match environment.get(&variable).or(default.as_ref()) {
@@ -131,7 +133,8 @@ fn spend<'a>(text: &'a str, left: &mut usize) -> Result<&'a str, String> {
 
 /// Replaces each `{{ name }}` by the variable's value.
 fn expand(template: &str, values: &Values<'_>, left: &mut usize) -> Result<String, String> {
-    let (mut text, mut rest) = (String::new(), template);
+    let mut text = String::new();
+    let mut rest = template;
     while let Some((before, after)) = rest.split_once("{{") {
         let (name, after) = after.split_once("}}").ok_or("a template has {{ without }}")?;
         let name = name.trim();

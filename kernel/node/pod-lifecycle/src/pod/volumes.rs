@@ -215,7 +215,8 @@ fn files_of(
 }
 
 fn write_files(pod: &Pod, dir: &Path, volume: &core::Volume, files: &files::Files) -> Result<(), ConfigError> {
-    let (name, place) = (&volume.name, place_of(dir, &volume.name)?);
+    let name = &volume.name;
+    let place = place_of(dir, &volume.name)?;
     let failed = |error| ConfigError::mount(name, error);
     if is_confidential(volume) {
         memory::add_volume(dir, name).map_err(failed)?;

@@ -148,7 +148,8 @@ pub fn sqlite(
              keep the data or an emptyDir to lose it with the pod"
         )));
     };
-    let (directory, mut migrations) = (writable(volume, places).map_err(unfit)?, Vec::new());
+    let directory = writable(volume, places).map_err(unfit)?;
+    let mut migrations = Vec::new();
     if let Some(name) = &settings.sqlite_migrations {
         let place = places.get(name).filter(|place| place.from_api);
         let place = place.ok_or_else(|| unfit(format!("a ConfigMap or a Secret as the volume \"{name}\"")))?;

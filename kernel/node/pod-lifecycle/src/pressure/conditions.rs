@@ -100,7 +100,8 @@ impl Conditions {
     pub fn status(&self, wall: WallTime, now: Millis) -> [Value; 3] {
         self.0.each_ref().map(|condition| {
             let holds = usize::from(condition.shortage.is_some());
-            let (status, reason) = (["False", "True"][holds], condition.reasons[holds]);
+            let status = ["False", "True"][holds];
+            let reason = condition.reasons[holds];
             json!({
                 "type": condition.name, "status": status, "reason": reason, "message": condition.message(),
                 "lastHeartbeatTime": Timestamp::from_millis(now),

@@ -26,7 +26,8 @@ pub(super) fn ended(
         Hook::PostStart if succeeded => probe::begin(&desired.containers[index], container, now),
         Hook::PostStart => {
             step.warn(Some(index), "FailedPostStartHook", "PostStartHook failed");
-            let (kill_at, why) = (now.saturating_add(desired.grace), "FailedPostStartHook".to_owned());
+            let kill_at = now.saturating_add(desired.grace);
+            let why = "FailedPostStartHook".to_owned();
             stop::stop_one(desired, actual, index, kill_at, now, why, step);
         }
     }

@@ -210,7 +210,8 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, pod:
 }
 
 fn user(seen: &core::ContainerStatus) -> Option<sampan_shim::User> {
-    let (user, id) = (seen.user.as_ref()?.linux.as_ref()?, |id: &i64| u32::try_from(*id).ok());
+    let user = seen.user.as_ref()?.linux.as_ref()?;
+    let id = |id: &i64| u32::try_from(*id).ok();
     Some(sampan_shim::User {
         uid: id(&user.uid)?,
         gid: id(&user.gid)?,

@@ -22,7 +22,8 @@ pub fn status(desired: &Desired, actual: &mut Actual, host_ips: &[String], now: 
             .collect();
         (!list.is_empty() && !actual.never_began()).then_some(list)
     };
-    let (init, main) = (statuses(Role::is_init), statuses(|role| role == Role::Main));
+    let init = statuses(Role::is_init);
+    let main = statuses(|role| role == Role::Main);
     let ephemeral = statuses(|role| role == Role::Ephemeral);
     let phase = phase(desired, actual);
     let conditions = conditions(desired, actual, phase, now);

@@ -51,10 +51,8 @@ fn hold_back(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Rec
         match &container.state {
             State::Running { .. } => {
                 container.is_replaced = true;
-                let (kill_at, why) = (
-                    now.saturating_add(desired.grace),
-                    format!("Stopping container {}", spec.name),
-                );
+                let kill_at = now.saturating_add(desired.grace);
+                let why = format!("Stopping container {}", spec.name);
                 stop::stop_one(desired, actual, index, kill_at, now, why, step);
             }
             State::Terminated(ended) if restarts(spec, ended) == RestartDecision::Run => {
@@ -87,7 +85,8 @@ fn images(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconc
             // A container that will not run again needs no image.
             (Pull::Unknown, State::Terminated(ended)) => restarts(spec, ended) == RestartDecision::Run,
             (Pull::Failed { at, retry_at }, _) => {
-                let (at, retry_at) = (*at, *retry_at);
+                let at = *at;
+                let retry_at = *retry_at;
                 pull_back_off(index, spec, container, (at, now), step);
                 step.wake(retry_at);
                 now >= retry_at

@@ -39,7 +39,8 @@ impl CounterFiles {
     }
 
     pub(super) fn close_idle(&self) {
-        let (mut open, now) = (self.open.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
         open.retain(|_, (_, used)| now.duration_since(*used) < MAX_IDLE);
     }
 

@@ -85,7 +85,8 @@ fn limit_pod_in(hierarchy: &Hierarchy, name: &str, limits: &Limits, before_conta
             if before_container {
                 mount.make(name)?;
             }
-            let (dir, mut files) = (mount.path.join(name), files(controller, mount.v2, limits));
+            let dir = mount.path.join(name);
+            let mut files = files(controller, mount.v2, limits);
             // A lack of memory ends one container, and not the pod. Each container has its own limit of swap.
             files.retain(|(file, ..)| file != "memory.oom.group" && file != "memory.swap.max");
             let prepared = match controller {
@@ -285,7 +286,8 @@ fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(String, String, bo
 }
 
 fn huge_page_files(v2: bool, limits: &Limits) -> Vec<(String, String, bool)> {
-    let (mut files, end) = (Vec::new(), if v2 { "max" } else { "limit_in_bytes" });
+    let mut files = Vec::new();
+    let end = if v2 { "max" } else { "limit_in_bytes" };
     for (size, bytes) in &limits.huge_pages {
         let size = match (size >> 30, size >> 20) {
             (0, 0) => format!("{}KB", size >> 10),

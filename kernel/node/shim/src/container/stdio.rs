@@ -60,7 +60,8 @@ impl Stdio {
         } else {
             File::open("/dev/null")?.into()
         };
-        let (stdout, stderr) = (pipe()?, pipe()?);
+        let stdout = pipe()?;
+        let stderr = pipe()?;
         self.outputs = [Some(stdout.0), Some(stderr.0)];
         self.outputs
             .iter()

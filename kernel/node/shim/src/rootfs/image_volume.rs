@@ -21,7 +21,8 @@ use std::{
 pub fn mount(root: &Root, target: &str, dir: &Path, privileged: bool) -> Result<(), SetupError> {
     let place = root.make(target, FileKind::Directory)?;
     let mount = || -> io::Result<()> {
-        let (found, top) = (fstat(&place)?, fstat(root.as_fd())?);
+        let found = fstat(&place)?;
+        let top = fstat(root.as_fd())?;
         if (found.st_dev, found.st_ino) == (top.st_dev, top.st_ino) {
             return Err(io::Error::other("it is the root directory"));
         }

@@ -74,10 +74,8 @@ impl Profile {
     fn rules(&self, capabilities: &[String]) -> Result<Vec<(&str, Rule)>, ProfileError> {
         let mut rules = Vec::new();
         for calls in self.syscalls.iter().flatten() {
-            let (action, args) = (
-                action(&calls.action, calls.errno_ret)?,
-                calls.args.as_deref().unwrap_or_default(),
-            );
+            let action = action(&calls.action, calls.errno_ret)?;
+            let args = calls.args.as_deref().unwrap_or_default();
             let indices = BTreeSet::from_iter(args.iter().map(|comparison| comparison.index));
             if let Some(index) = indices.range(ARGUMENTS..).next() {
                 return Err(ProfileError::Unsupported("the argument index", index.to_string()));

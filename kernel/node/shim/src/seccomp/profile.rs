@@ -128,7 +128,8 @@ impl SeccompProgram {
             Err(Errno::XDEV) => return Err(ProfileError::Outside),
             opened => File::from(opened.map_err(io::Error::from)?),
         };
-        let (metadata, mut text) = (file.metadata()?, String::new());
+        let metadata = file.metadata()?;
+        let mut text = String::new();
         if !metadata.is_file() || metadata.len() > MAX_BYTES {
             return Err(ProfileError::NoFile);
         }

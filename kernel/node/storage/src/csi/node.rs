@@ -229,7 +229,8 @@ impl Csi {
         if let Ok(result) = timeout(SLOW_CALL, &mut call).await {
             return result;
         }
-        let (driver, seconds) = (record.driver(), SLOW_CALL.as_secs());
+        let driver = record.driver();
+        let seconds = SLOW_CALL.as_secs();
         let message = format!("the CSI driver {driver} has not answered for {seconds} s");
         self.warn(record, "SlowVolumeDriver", message);
         call.await

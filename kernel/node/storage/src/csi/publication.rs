@@ -135,7 +135,8 @@ impl Publication {
 
     /// Stores the record in `dir`. Blocks.
     pub fn store(&self, dir: &Path) -> io::Result<()> {
-        let (file, content) = (dir.join(self.id()), serde_json::to_vec(self)?);
+        let file = dir.join(self.id());
+        let content = serde_json::to_vec(self)?;
         sampan_atomic_file::write(&file, &file.with_extension("new"), &content, Fsync::FileAndDirectory)
             .map_err(|error| io::Error::new(error.kind(), format!("cannot write to {}: {error}", dir.display())))
     }

@@ -77,7 +77,8 @@ impl Csi {
     }
 
     async fn keep_registering(self: Arc<Self>, socket: PathBuf) {
-        let (mut backoff, mut last) = (Backoff::default(), String::new());
+        let mut backoff = Backoff::default();
+        let mut last = String::new();
         while let Err(error) = self.register(&socket).await {
             let message = error.to_string();
             // A killed driver leaves its socket behind, and a new one binds before it listens.

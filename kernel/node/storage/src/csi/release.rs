@@ -26,7 +26,8 @@ impl Csi {
 
     pub(crate) async fn keep_releasing(&self, record: Arc<Publication>) {
         let attempts = async {
-            let (mut backoff, mut last) = (Backoff::default(), String::new());
+            let mut backoff = Backoff::default();
+            let mut last = String::new();
             while let Err(error) = self.release_once(&record).await {
                 let message = error.to_string();
                 if message != last {
@@ -67,7 +68,8 @@ impl Csi {
             self.set_staged_as_mount(record, None);
             self.undo(record, Step::Stage, staging).await?;
         }
-        let (dir, stored) = (self.config.records_dir.clone(), record.clone());
+        let dir = self.config.records_dir.clone();
+        let stored = record.clone();
         let removed = spawn_blocking(move || stored.remove(&dir, is_last)).await;
         removed.map_err(io::Error::from)??;
         self.in_use.lock().remove(&record.id());

@@ -65,19 +65,22 @@ impl Driver {
     }
 
     pub fn expand(&self, current: &Layout) -> Result<u64, StorageError> {
-        let (step, current) = (format!("expand/{}", self.volume.bytes), current.clone());
+        let step = format!("expand/{}", self.volume.bytes);
+        let current = current.clone();
         self.call(&step, move |plugin, request, _| plugin.expand(request, &current))
     }
 
     pub fn modify(&self, current: &Layout, before: Vec<(String, String)>, class: &str) -> Result<Layout, StorageError> {
-        let (step, current) = (format!("modify/{class}"), current.clone());
+        let step = format!("modify/{class}");
+        let current = current.clone();
         self.call(&step, move |plugin, request, _| {
             plugin.modify(request, &current, &before)
         })
     }
 
     pub fn snapshot(&self, current: &Layout, name: &str) -> Result<(), StorageError> {
-        let (step, current) = (format!("snapshot/{name}"), current.clone());
+        let step = format!("snapshot/{name}");
+        let current = current.clone();
         self.call(&step, move |plugin, request, _| plugin.snapshot(request, &current))
     }
 
@@ -87,12 +90,14 @@ impl Driver {
     }
 
     pub fn attach(&self, current: &Layout, epoch: u64) -> Result<(), StorageError> {
-        let (step, current) = (format!("attach/{epoch}"), current.clone());
+        let step = format!("attach/{epoch}");
+        let current = current.clone();
         self.call(&step, move |plugin, request, _| plugin.attach(request, &current, epoch))
     }
 
     pub fn detach(&self, current: &Layout, epoch: u64) -> Result<(), StorageError> {
-        let (step, current) = (format!("detach/{epoch}"), current.clone());
+        let step = format!("detach/{epoch}");
+        let current = current.clone();
         self.call(&step, move |plugin, request, _| plugin.detach(request, &current, epoch))
     }
 
@@ -110,7 +115,8 @@ impl Driver {
 
     /// `pod` is a uid.
     pub fn publish(&self, current: &Layout, pod: &str) -> Result<PublishPlan, StorageError> {
-        let (step, current) = (format!("publish/{pod}"), current.clone());
+        let step = format!("publish/{pod}");
+        let current = current.clone();
         self.call(&step, move |plugin, request, _| plugin.publish(request, &current))
     }
 
@@ -146,14 +152,16 @@ impl Driver {
             volume: self.volume.clone(),
             node: self.facts()?,
         };
-        let (token, slot) = (request.token.clone(), &self.slot);
+        let token = request.token.clone();
+        let slot = &self.slot;
         let ask = move |plugin: &Plugin, loaded: &Loaded| {
             let answer = StoragePlugin::new(loaded).and_then(|instance| call(instance, &request, &plugin.spec.grants));
             match answer {
                 Ok(answer) => Ok(Ok(answer)),
                 Err(CallError::Refused(why)) => Ok(Err(StorageError::Refused(why))),
                 Err(error) => {
-                    let (slot, token) = (&plugin.spec.slot, &request.token);
+                    let slot = &plugin.spec.slot;
+                    let token = &request.token;
                     Err(PluginFailure(format!("the driver {slot} failed on {token}: {error}")))
                 }
             }

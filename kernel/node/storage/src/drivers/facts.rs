@@ -27,7 +27,8 @@ impl Machine {
     pub fn facts(&self) -> io::Result<Node> {
         private_dir(&self.volumes)?;
         let root = File::open(&self.volumes)?;
-        let (disk, machine) = (rustix::fs::fstatvfs(&root)?, rustix::system::sysinfo());
+        let disk = rustix::fs::fstatvfs(&root)?;
+        let machine = rustix::system::sysinfo();
         Ok(Node {
             name: self.name.clone(),
             can_mount: !self.rootless,

@@ -310,7 +310,8 @@ impl Pass {
         copy.set_len(length)?;
 
         let size = usize::try_from(length).map_or(CHUNK_BYTES, |length| length.min(CHUNK_BYTES));
-        let (mut new, mut old) = (vec![0; size], vec![0; size]);
+        let mut new = vec![0; size];
+        let mut old = vec![0; size];
         let mut offset = 0;
         while offset < length {
             self.check_time()?;

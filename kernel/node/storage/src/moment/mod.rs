@@ -52,7 +52,8 @@ impl Storage {
         };
         let max_pause = Duration::from_secs(seconds.parse().unwrap_or(0)).min(LONGEST_PAUSE);
 
-        let (dir, name) = (dir.to_owned(), named.volume.clone());
+        let dir = dir.to_owned();
+        let name = named.volume.clone();
         let (volume, paused) = self
             .blocking(move |storage| storage.copy_for_pod(&dir, &name, max_pause))
             .await?;

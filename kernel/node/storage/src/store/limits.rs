@@ -37,7 +37,8 @@ impl Entry<'_> {
     /// Gives the volume's directory, which must be empty, a project with this limit.
     pub(super) fn set_project(&self, bytes: u64) -> io::Result<()> {
         self.limit_project(0)?;
-        let (_one_at_a_time, disk) = (TAKING.lock(), File::open(&self.dir)?);
+        let _one_at_a_time = TAKING.lock();
+        let disk = File::open(&self.dir)?;
         let mut project = FIRST_PROJECT;
         while ioctl::is_project_used(&disk, project)? {
             project += 1;
@@ -55,7 +56,8 @@ impl Entry<'_> {
         let Some(text) = found(fs::read_to_string(&path))? else {
             return Ok(());
         };
-        let (project, disk) = (text.parse().map_err(io::Error::other)?, File::open(&self.dir)?);
+        let project = text.parse().map_err(io::Error::other)?;
+        let disk = File::open(&self.dir)?;
         if bytes > 0 {
             return ioctl::limit_project(&disk, project, bytes);
         }

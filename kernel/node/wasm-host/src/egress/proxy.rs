@@ -122,7 +122,8 @@ impl Proxy {
         self.set_headers(&mut request, &self.target)?;
         let response = client::send(self.open().await?, request).await?;
         if !response.status().is_success() {
-            let (proxy, status) = (self.server.uri(), response.status());
+            let proxy = self.server.uri();
+            let status = response.status();
             eprintln!("the proxy {proxy} does not connect to {}: {status}", self.target);
             let busy = pause(&response).ok_or(Error::DestinationUnavailable)?;
             return Ok(Connected::Busy(Box::new(busy)));

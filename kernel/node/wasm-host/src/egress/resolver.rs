@@ -118,7 +118,8 @@ async fn exchange(source: &Source, server: SocketAddr, query: &Message) -> io::R
         let answer = answer.filter(|answer| answer.metadata.id == query.metadata.id && answer.queries == query.queries);
         answer.ok_or(io::ErrorKind::InvalidData)
     };
-    let (bytes, mut buffer) = (query.to_vec().map_err(io::Error::other)?, vec![0; 4096]);
+    let bytes = query.to_vec().map_err(io::Error::other)?;
+    let mut buffer = vec![0; 4096];
     let socket = UdpSocket::bind(source.towards(server.ip())?).await?;
     socket.connect(server).await?;
     socket.send(&bytes).await?;

@@ -79,7 +79,8 @@ impl UpstreamSender {
             return Box::new(async { Err(Error::ConnectionLimitReached) });
         };
         self.left = left;
-        let (onward, idle_timer) = (self.onward.clone(), self.idle_timer.clone());
+        let onward = self.onward.clone();
+        let idle_timer = self.idle_timer.clone();
         Box::new(async move {
             let response = onward.send(request.map(|body| outward(body, &idle_timer))).await;
             idle_timer.record_transfer();

@@ -43,7 +43,8 @@ impl Filter {
         };
         let idle_timer = IdleTimer::begin();
         let (store, handles, answered) = self.prepare(&asked, request, onward, &idle_timer)?;
-        let (filter, watched) = (self.clone(), idle_timer.clone());
+        let filter = self.clone();
+        let watched = idle_timer.clone();
         let task = self.runtime.spawn(async move {
             let _turn = turn;
             let still = filter.limits.still;
@@ -88,7 +89,8 @@ impl Filter {
             left: self.limits.onward,
             idle_timer: idle_timer.clone(),
         };
-        let (limit, watched) = (self.limits.computing, idle_timer.clone());
+        let limit = self.limits.computing;
+        let watched = idle_timer.clone();
         let store = self.settings.store_with(&self.engine, Egress::Upstream(pass), move || {
             watched.idle_time() >= limit
         });

@@ -132,7 +132,8 @@ impl Embedded {
 
     pub async fn keys(self: &Arc<Self>, bucket: Arc<str>, cursor: u64) -> Result<Page, Error> {
         self.read(move |table| {
-            let (mut keys, mut last) = (Vec::new(), cursor);
+            let mut keys = Vec::new();
+            let mut last = cursor;
             for entry in table.range((&*bucket, cursor, "")..)? {
                 let (found, _) = entry?;
                 let (of, hash, key) = found.value();

@@ -85,7 +85,8 @@ async fn serve_http1(
     closing: Pin<&mut impl Future<Output = ()>>,
     stopping: watch::Receiver<()>,
 ) -> hyper::Result<()> {
-    let (client, has_no_chunks) = (client_of(&stream), AtomicBool::new(false));
+    let client = client_of(&stream);
+    let has_no_chunks = AtomicBool::new(false);
     let service = service_fn(|request: Request<Incoming>| async {
         has_no_chunks.store(request.version() == Version::HTTP_10, Ordering::Relaxed);
         let request = DiscardOnDrop::wrap(request);
@@ -114,7 +115,8 @@ async fn serve_http2(
     server: Arc<Server>,
     closing: Pin<&mut impl Future<Output = ()>>,
 ) -> hyper::Result<()> {
-    let (client, threads) = (client_of(&stream), server.threads.clone());
+    let client = client_of(&stream);
+    let threads = server.threads.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let responding = server.clone().respond(for_wasi(request), client);
         async { Ok::<_, Infallible>(trailers_only(responding.await)) }

@@ -21,7 +21,8 @@ impl<T> Expiring<T> {
 
     /// The value is in use until the result is dropped.
     pub fn get_or_create(&self, create: impl FnOnce() -> T) -> Arc<T> {
-        let (mut kept, now) = (self.kept.lock(), Instant::now());
+        let mut kept = self.kept.lock();
+        let now = Instant::now();
         let (value, used) = kept.get_or_insert_with(|| (Arc::new(create()), now));
         *used = now;
         value.clone()

@@ -61,7 +61,8 @@ impl Handlers {
             Some(instance) => instance,
             None => self.instantiate(route).await?,
         };
-        let (engine, store) = (&instance.slot.program.engine, &mut instance.store);
+        let engine = &instance.slot.program.engine;
+        let store = &mut instance.store;
         let called = match &instance.handler {
             Handler::Proxy(proxy) => engine.timed(call_proxy(proxy, store, request, responder)).await,
             Handler::Service(service) => engine.timed(call_service(service, store, request, responder)).await,
@@ -81,15 +82,18 @@ impl Handlers {
 
     /// Passes a message of Redis to a new instance, and returns the error that it reports.
     pub async fn handle_message(&self, route: usize, payload: Vec<u8>) -> Result<Option<String>, Failure> {
-        let (settings, slot) = (&self.settings[route], self.pools.reserve(route).await?);
-        let (engine, handler) = (&slot.program.engine, MessageHandler::of(slot.program.handler()?)?);
+        let settings = &self.settings[route];
+        let slot = self.pools.reserve(route).await?;
+        let engine = &slot.program.engine;
+        let handler = MessageHandler::of(slot.program.handler()?)?;
         let mut store = settings.store_with(engine, Egress::network(settings, self.application.clone()), || false)?;
         let called = engine.timed(handler.call(&mut store, payload)).await;
         called.map_err(|error| Failure::Ended(ExitStatus::of(&error, store.data())))
     }
 
     async fn instantiate(&self, route: usize) -> Result<Instance, Failure> {
-        let (settings, slot) = (&self.settings[route], self.pools.reserve(route).await?);
+        let settings = &self.settings[route];
+        let slot = self.pools.reserve(route).await?;
         let engine = &slot.program.engine;
         let egress = Egress::network(settings, self.application.clone());
         // The caller's timeout stops the instance, which yields with each tick.

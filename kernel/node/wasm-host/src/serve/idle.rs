@@ -26,8 +26,11 @@ pub(super) async fn until_unused(
     let Some(dormant) = dormant else {
         return pending().await;
     };
-    let (idle, without_connections) = (Duration::from_millis(dormant.idle_ms), close.receiver_count());
-    let (mut responses, mut since, mut timeout) = (0, Instant::now(), idle.min(UNUSED_TIMEOUT));
+    let idle = Duration::from_millis(dormant.idle_ms);
+    let without_connections = close.receiver_count();
+    let mut responses = 0;
+    let mut since = Instant::now();
+    let mut timeout = idle.min(UNUSED_TIMEOUT);
     loop {
         sleep(CHECK_INTERVAL.min(idle)).await;
         let is_due = since.elapsed() >= timeout;

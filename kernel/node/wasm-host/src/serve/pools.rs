@@ -68,8 +68,11 @@ impl Pools {
         }
         let large = self.large.get_or_create(OnceCell::new);
         let programs = large.get_or_try_init(|| async {
-            let (cache, pool, sources) = (self.cache.clone(), self.large_pool, self.sources.clone());
-            let (small, linkers) = (self.small.clone(), self.small[route].engine.linkers);
+            let cache = self.cache.clone();
+            let pool = self.large_pool;
+            let sources = self.sources.clone();
+            let small = self.small.clone();
+            let linkers = self.small[route].engine.linkers;
             let loaded = sampan_tasks::spawn_blocking(move || {
                 HostEngine::new(linkers, Compiler::default(), cache, pool)?.load_again(&sources, &small)
             });

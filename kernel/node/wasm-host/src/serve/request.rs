@@ -72,7 +72,8 @@ impl Server {
     /// # Errors
     /// If a program is not a server, or a setting is invalid.
     pub fn new(programs: Vec<Program>, spec: &WorkloadSpec, threads: Threads) -> Result<Arc<Self>, WorkloadError> {
-        let (settings, sources) = (spec.settings()?, spec.sources());
+        let settings = spec.settings()?;
+        let sources = spec.sources();
         let mut subscribers = 0;
         for (route, ((program, settings), source)) in programs.iter().zip(&settings).zip(&sources).enumerate() {
             if spec.routes.get(route).is_some_and(|route| route.subscription.is_some()) {
@@ -118,7 +119,8 @@ impl Server {
     /// Drops the instances, the pool and the threads that have timed out. Returns false if there was nothing to drop now or
     /// later.
     pub fn expire(&self) -> bool {
-        let (handlers, is_working) = (&self.handlers, self.turns.is_any_taken());
+        let handlers = &self.handlers;
+        let is_working = self.turns.is_any_taken();
         is_working | handlers.idle.expire() | handlers.pools.expire() | self.threads.expire()
     }
 
@@ -139,7 +141,8 @@ impl Server {
 
     /// Handles a message of a Redis trigger within the timeout of a request. It takes no turn: a trigger has one at a time.
     pub async fn receive(self: Arc<Self>, route: usize, payload: Vec<u8>) {
-        let (own, deadline) = (self.clone(), self.deadline.unwrap_or(Duration::MAX));
+        let own = self.clone();
+        let deadline = self.deadline.unwrap_or(Duration::MAX);
         let work: Work<Option<String>> = Box::pin(async move {
             let handled = timeout(deadline, own.handlers.handle_message(route, payload)).await;
             let handled = handled.unwrap_or(Err(Failure::Ended(ExitStatus::Late(deadline))));
@@ -214,7 +217,8 @@ impl Server {
         responder: Responder,
         _turn: OwnedSemaphorePermit,
     ) -> Handled {
-        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
         let mut handling = pin!(self.handlers.handle(route, request, responder));
         let caught = poll_fn(|context| {
             let polled = catch_unwind(AssertUnwindSafe(|| handling.as_mut().poll(context)));

@@ -80,7 +80,8 @@ pub(super) fn run(connection: &Connection, sql: &str, parameters: Vec<Value>) ->
         Value::Null => types::Value::Null,
     });
     let mut found = statement.query(params_from_iter(parameters))?;
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     while let Some(row) = found.next()? {
         let mut values = Vec::with_capacity(columns.len());
         for column in 0..columns.len() {

@@ -27,7 +27,8 @@ pub(super) fn open(directory: &OwnedFd, name: &str) -> Result<Connection, Error>
     // Closing the new file would release the locks that another thread has taken on it.
     static CREATING: Mutex<()> = Mutex::new(());
     REGISTERED.call_once(register);
-    let (file, _alone) = (format!("{name}.db"), CREATING.lock());
+    let file = format!("{name}.db");
+    let _alone = CREATING.lock();
     let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
     match openat(directory, file.as_str(), flags, Mode::RUSR | Mode::WUSR) {
         Ok(_) | Err(Errno::EXIST) => {}

@@ -28,7 +28,8 @@ pub(super) fn link(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     for name in ["wasi:logging/logging", "wasi:logging/logging@0.1.0-draft"] {
         let mut interface = linker.instance(name)?;
         interface.func_wrap("log", |store, (level, context, message): (Level, WasmStr, WasmStr)| {
-            let (context, message) = (context.to_str(&store)?, message.to_str(&store)?);
+            let context = context.to_str(&store)?;
+            let message = message.to_str(&store)?;
             let separator = if context.is_empty() { "" } else { ": " };
             let line = format!(
                 "{} {context}{separator}{}\n",

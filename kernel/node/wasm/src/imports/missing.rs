@@ -17,7 +17,8 @@ pub(super) fn define(
     component: &Component,
     is_known: fn(&str) -> bool,
 ) -> wasmtime::Result<()> {
-    let (engine, ty) = (component.engine(), component.component_type());
+    let engine = component.engine();
+    let ty = component.component_type();
     let mut resources = Vec::new();
     for (name, import) in ty.imports(engine) {
         if !is_known(name) {

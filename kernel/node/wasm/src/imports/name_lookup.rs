@@ -65,7 +65,8 @@ pub(super) fn restrict_0_2(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     interface.func_wrap(
         "[method]resolve-address-stream.resolve-next-address",
         |mut store, (stream,): (Resource<ResolveAddressStream>,)| {
-            let (host, number) = (store.data_mut(), stream.rep());
+            let host = store.data_mut();
+            let number = stream.rep();
             let next = host.sockets().resolve_next_address(stream);
             if let (Ok(Some(address)), Some(access), Some(name)) = (&next, host.access(), host.lookups.get(&number)) {
                 match *address {

@@ -50,7 +50,8 @@ pub(super) fn bind_0_2(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
         "[method]udp-socket.start-bind",
         |mut store, (socket, network, local): Arguments<p2::UdpSocket>| {
             Box::new(async move {
-                let (mut host, local) = (store.data_mut().sockets(), without_wildcard(local.into()));
+                let mut host = store.data_mut().sockets();
+                let local = without_wildcard(local.into());
                 for_guest(HostUdpSocket::start_bind(&mut host, socket, network, local.into()).await)
             })
         },
@@ -86,7 +87,8 @@ pub(super) fn bind_0_3(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
         "[method]udp-socket.bind",
         |mut store, (socket, local): (Resource<sockets::UdpSocket>, types::IpSocketAddress)| {
             Box::new(async move {
-                let (mut host, local) = (store.data_mut().sockets(), without_wildcard(local.into()));
+                let mut host = store.data_mut().sockets();
+                let local = without_wildcard(local.into());
                 for_guest_0_3(types::HostUdpSocket::bind(&mut host, socket, local.into()).await)
             })
         },

@@ -54,7 +54,8 @@ fn link_first(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
         },
     )?;
     interface.func_wrap("close", |mut store, (number,): (u32,)| {
-        let (table, handle) = (store.data_mut().table(), Resource::<Connection>::new_own(number));
+        let table = store.data_mut().table();
+        let handle = Resource::<Connection>::new_own(number);
         // The number may be that of another resource.
         if table.get(&handle).is_ok() {
             table.delete(handle)?;

@@ -106,10 +106,8 @@ impl IssuerKeys {
             return self.known.read().0.clone();
         }
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch()).await;
-        let (outcome, issuer) = (
-            metrics::outcome(matches!(fetched, Ok(Ok(_)))),
-            self.issuer_hash.as_str(),
-        );
+        let outcome = metrics::outcome(matches!(fetched, Ok(Ok(_))));
+        let issuer = self.issuer_hash.as_str();
         metrics::LAST_FETCH.set([outcome, issuer], clock::now_millis() / 1000);
         let mut known = self.known.write();
         match fetched.unwrap_or_else(|elapsed| Err(elapsed.into())) {
@@ -188,7 +186,8 @@ pub fn has_signed(key: &Value, token: &Jwt) -> Option<()> {
     if differs("kid") || differs("alg") || key.get("use").is_some_and(|purpose| purpose != "sig") {
         return None;
     }
-    let (signed, part) = (token.signed.as_bytes(), |name: &str| jwt::decode(key[name].as_str()?));
+    let signed = token.signed.as_bytes();
+    let part = |name: &str| jwt::decode(key[name].as_str()?);
     let rsa = |parameters: &signature::RsaParameters| {
         // Some providers write the modulus with a sign byte.
         let n: Vec<u8> = part("n")?.into_iter().skip_while(|byte| *byte == 0).collect();

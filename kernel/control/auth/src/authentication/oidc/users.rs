@@ -76,7 +76,8 @@ impl Mapping {
 }
 
 fn check(rules: &[Rule], variable: &str, value: &Value) -> Result<(), TokenError> {
-    let (bindings, mut budget) = (Bindings::default().json(variable, value), Budget::default());
+    let bindings = Bindings::default().json(variable, value);
+    let mut budget = Budget::default();
     for Rule(condition, message) in rules {
         match condition.is_true(&bindings, &mut budget) {
             Ok(true) => {}

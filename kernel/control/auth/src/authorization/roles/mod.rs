@@ -67,7 +67,8 @@ fn completed(stored: &Object, default: &Object) -> Object {
     next.metadata.labels.extend(default.metadata.labels.clone());
     for field in ["rules", "subjects"] {
         let items = |object: &Object| object.field::<Vec<Value>>(field).unwrap_or_default();
-        let (mut has, mut missing) = (items(stored), items(default));
+        let mut has = items(stored);
+        let mut missing = items(default);
         missing.retain(|item| !has.contains(item));
         if !missing.is_empty() {
             has.append(&mut missing);

@@ -17,7 +17,9 @@ pub fn check(schema: &Value, path: Path<'_>, report: &mut Report) {
             );
         }
     }
-    let (of, items, keys) = (&schema[LIST_TYPE], &schema["items"], texts(&schema[LIST_KEYS]));
+    let of = &schema[LIST_TYPE];
+    let items = &schema["items"];
+    let keys = texts(&schema[LIST_KEYS]);
     if !keys.is_empty() && *of != "map" {
         report.invalid(
             path.field(LIST_TYPE),
@@ -58,9 +60,11 @@ fn list_keys(keys: &[String], items: &Value, path: Path<'_>, report: &mut Report
         let detail = format_args!("must be object if parent array's {LIST_TYPE} is map");
         return report.invalid(path.field("items.type"), &items["type"], detail);
     }
-    let (required, mut seen) = (texts(&items["required"]), HashSet::new());
+    let required = texts(&items["required"]);
+    let mut seen = HashSet::new();
     for key in keys {
-        let (property, at) = (&items["properties"][key], format!("{path}.items.properties[{key}]"));
+        let property = &items["properties"][key];
+        let at = format!("{path}.items.properties[{key}]");
         if property.is_null() {
             report.invalid(
                 path.field(LIST_KEYS),

@@ -157,7 +157,8 @@ fn last_size(unread: &mut Vec<u8>, data: &[u8]) -> Option<rpc::TerminalSize> {
     }
     let text = [unread.as_slice(), data].concat();
     unread.clear();
-    let (mut sizes, mut last) = (serde_json::Deserializer::from_slice(&text).into_iter::<Size>(), None);
+    let mut sizes = serde_json::Deserializer::from_slice(&text).into_iter::<Size>();
+    let mut last = None;
     loop {
         let rest = &text[sizes.byte_offset()..];
         match sizes.next() {

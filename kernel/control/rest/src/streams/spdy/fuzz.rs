@@ -6,7 +6,8 @@ pub fn spdy(input: &[u8]) -> bool {
     let [size @ 1..=255, frames @ ..] = input else {
         return false;
     };
-    let (mut parser, mut has_opened) = (Parser::new(), false);
+    let mut parser = Parser::new();
+    let mut has_opened = false;
     for chunk in frames.chunks(usize::from(*size)) {
         parser.buffer.extend_from_slice(chunk);
         while let Some(event) = parser.next().transpose() {

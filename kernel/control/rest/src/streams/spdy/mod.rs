@@ -81,8 +81,10 @@ impl Parser {
             let Some(mut head) = self.buffer.get(..HEAD_BYTES) else {
                 return Ok(None);
             };
-            let (first, second) = (head.get_u32(), head.get_u32());
-            let (length, finishes) = ((second & LENGTH) as usize, second & FLAG_FIN != 0);
+            let first = head.get_u32();
+            let second = head.get_u32();
+            let length = (second & LENGTH) as usize;
+            let finishes = second & FLAG_FIN != 0;
             if first <= STREAM_ID {
                 self.buffer.advance(HEAD_BYTES);
                 (self.current, self.finishes) = ((first, length), finishes);

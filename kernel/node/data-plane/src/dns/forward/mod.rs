@@ -178,7 +178,8 @@ impl Forwarder {
             self.metrics.count(DnsCounter::Overload);
             return None;
         }
-        let (this, of) = (self.clone(), question.clone());
+        let this = self.clone();
+        let of = question.clone();
         // In a separate task, so that the query ends and is removed from the map even if the caller is cancelled.
         let task = tokio::spawn(async move {
             let answer = this.ask_all(&of).await;

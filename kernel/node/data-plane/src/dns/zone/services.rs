@@ -189,7 +189,8 @@ impl Zone {
                 }
             }
         }
-        let (mut answers, mut additionals) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut additionals = Vec::new();
         // All have the same priority and weight. The weights add up to about 100.
         let weight = u16::try_from(100 / targets.len().max(1)).unwrap_or(1).max(1);
         for (label, (ports, addresses)) in targets.into_iter().filter(|(_, (ports, _))| !ports.is_empty()) {

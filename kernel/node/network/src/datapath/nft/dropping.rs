@@ -40,7 +40,8 @@ pub(crate) fn dropping_chains() -> io::Result<Vec<DroppingChain>> {
                 if hook != Some(Hook::Forward as u32) && hook != Some(Hook::Input as u32) {
                     continue;
                 }
-                let (table, name) = (text(&chain, 1).to_owned(), text(&chain, 3).to_owned());
+                let table = text(&chain, 1).to_owned();
+                let name = text(&chain, 3).to_owned();
                 let mut drops = number(&chain, 5) == Some(DROP);
                 let select = |bytes: &mut Bytes| {
                     bytes.text(1, &table);

@@ -179,7 +179,8 @@ fn read_noted(element: &[u8]) -> Option<Element> {
     let millis = |kind| Some(u64::from_be_bytes(attribute(element, kind)?.try_into().ok()?));
     let key = attribute(attribute(element, 1)?, 1)?.to_vec();
     let data = attribute(attribute(element, 2)?, 1)?.to_vec();
-    let (whole, rest) = (millis(4)?, millis(5)?);
+    let whole = millis(4)?;
+    let rest = millis(5)?;
     (rest > 0).then_some(Element {
         data: Some(Data::Value(data)),
         stays: Some((whole, rest.min(whole))),

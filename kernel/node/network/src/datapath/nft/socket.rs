@@ -162,7 +162,8 @@ impl Socket {
     }
 
     fn outcome(&mut self, batch: &Batch) -> Result<(), SendError> {
-        let (mut first_refusal, mut confirmed) = (None::<Refusal>, false);
+        let mut first_refusal = None::<Refusal>;
+        let mut confirmed = false;
         for _ in 0..MAX_DATAGRAMS {
             match self.read() {
                 Ok(Some(datagram)) => {

@@ -157,7 +157,8 @@ fn is_link(path: &Path, target: &Path) -> bool {
 /// Makes `name` a link to `target`. It replaces a file or directory of the layout without links. An empty directory
 /// stays: another volume is mounted there.
 fn link(place: &Path, name: &str, target: &Path) -> io::Result<()> {
-    let (path, new) = (place.join(name), place.join(NEW_LINK));
+    let path = place.join(name);
+    let new = place.join(NEW_LINK);
     if is_link(&path, target) {
         return Ok(());
     }

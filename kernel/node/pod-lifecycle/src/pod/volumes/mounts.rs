@@ -75,7 +75,8 @@ pub fn mounts(
         });
     }
     for outer in from_api {
-        let (outer, all) = (&mounts[outer], &mounts);
+        let outer = &mounts[outer];
+        let all = &mounts;
         make_mount_points(outer, all).map_err(|error| {
             let message = format!("cannot mount a volume below {}: {error}", outer.target);
             ConfigError::config(message)
