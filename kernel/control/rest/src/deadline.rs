@@ -59,7 +59,7 @@ mod tests {
         assert!(timeout_of(&Uri::from_static("/version?timeout=5")).is_err());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_answer_that_never_comes_is_a_timeout() {
         let answer = within(&Uri::from_static("/version?timeout=1ms"), std::future::pending()).await;
         assert_eq!(answer.err().map(|failure| failure.code.as_u16()), Some(504));

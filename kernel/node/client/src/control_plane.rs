@@ -388,7 +388,7 @@ mod tests {
         assert!(!switches(&forbidden, 3), "another server would answer the same");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_client_leaves_a_server_that_does_not_answer() {
         let error = in_time::<()>(Duration::from_millis(1), std::future::pending()).await;
         assert!(switches(&error.unwrap_err(), 3));

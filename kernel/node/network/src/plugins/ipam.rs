@@ -339,7 +339,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn before_the_first_plans_a_pod_gets_only_its_earlier_addresses() {
         let ipam = ipam();
         let earlier = Ipv4Addr::new(10, 42, 0, 9);

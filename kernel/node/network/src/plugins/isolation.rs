@@ -250,7 +250,7 @@ mod tests {
         assert_eq!(without_answer(&isolation, "team").await, Rules::Missing);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_pod_that_a_policy_may_select_waits_for_late_rules() {
         let isolation = Isolation::default();
         change(&isolation, "a", true);
