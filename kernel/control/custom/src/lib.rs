@@ -14,6 +14,7 @@ pub use converters::Converters;
 use sampan_api::{
     ApiError, Object, Reason,
     definition::{self, Definition, ScalePaths, Version},
+    views::{CustomResourceDefinitionSpec, CustomResourceDefinitionVersion},
 };
 use sampan_patch::field_manager::{CustomSchema, CustomVersion};
 use sampan_state::{CustomKind, Snapshot};
@@ -186,9 +187,11 @@ impl KindVersion {
 
     /// Returns the warning about a deprecated version.
     pub fn deprecation(&self) -> Option<String> {
-        let (spec, version) = (self.definition(), self.version());
+        let spec = self.definition();
+        let version = self.version();
         let standard = || {
-            let (kind, rank) = (&spec.names.kind, definition::rank(&version.name));
+            let kind = &spec.names.kind;
+            let rank = definition::rank(&version.name);
             let served = spec.served();
             let better = served
                 .iter()
@@ -209,7 +212,9 @@ impl KindVersion {
         self.schema.get_or_init(|| {
             let compile = || {
                 let spec = self.source.field_value("spec");
-                Arc::new(Node::root(&spec["versions"][self.at]["schema"]["openAPIV3Schema"]))
+                let version =
+                    CustomResourceDefinitionVersion::new(&spec[CustomResourceDefinitionSpec::VERSIONS][self.at]);
+                Arc::new(Node::root(version.schema().open_api_v3_schema()))
             };
             let shared = self
                 .kind

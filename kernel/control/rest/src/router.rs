@@ -36,11 +36,13 @@ pub async fn route(
     let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
     let has_credentials = api.has_credentials();
     let first = next_segment(&mut path);
+
     // Each answer below `/api` and `/apis` needs a call, which authenticates.
     let lacks_path = |open: &Vec<String>| !open.iter().any(|open| open == uri.path());
     if !matches!(first, "api" | "apis") && config.anonymous_paths.as_ref().is_some_and(lacks_path) {
         api.admit().await?;
     }
+
     match (first, path) {
         ("version", "" | "/") if is_get => return version(&api, has_credentials).await,
         _ if is_get && health::ENDPOINTS.contains(&first) => {
@@ -61,6 +63,7 @@ pub async fn route(
         }
         _ => {}
     }
+
     let api_version = match first {
         "api" | "apis" if path.len() <= 1 && is_get => {
             return discovery::root(&api, first == "api", request.headers()).await;
@@ -96,7 +99,8 @@ pub async fn route(
 }
 
 fn own_page(name: &str, config: &GatewayConfig, headers: &HeaderMap) -> Response {
-    let (uptime, version) = (config.started.elapsed(), sampan_api::version::kubernetes());
+    let uptime = config.started.elapsed();
+    let version = sampan_api::version::kubernetes();
     response::page(match name {
         "flagz" => sampan_http::introspection::flags("apiserver", &config.flags, headers),
         "statusz" => sampan_http::introspection::status("apiserver", uptime, &version, &discovery::OWN_PATHS, headers),
@@ -164,7 +168,8 @@ async fn token_issuer(api: &Backend, path: &str) -> Result<Response, Failure> {
 
 /// Returns Kubernetes' verb of a request, if the target is served with it.
 fn verb_of(method: &Method, target: &Target, query: &Query) -> Option<&'static str> {
-    let (is_collection, is_part) = (target.name.is_empty(), !target.subresource.is_empty());
+    let is_collection = target.name.is_empty();
+    let is_part = !target.subresource.is_empty();
     let has_scope = !target.kind.namespaced || !target.namespace.is_empty();
     let verb = match *method {
         Method::GET if !is_part && (target.is_watch || (is_collection && query.is_set("watch"))) => "watch",
@@ -198,6 +203,7 @@ async fn resource(
     if target.kind.resource == bindings::RESOURCE {
         (target.kind, target.subresource) = (kind_of(&api, "v1", "pods").await?, "binding".to_owned());
     }
+
     let handshake = if verb == "watch" {
         watch::handshake(&mut request)?
     } else {
@@ -216,12 +222,14 @@ async fn resource(
         target,
         query,
     };
+
     match verb {
         "get" => return read::get(&call).await,
         "list" => return read::list(call).await,
         "watch" => return watch::watch(call, handshake).await,
         _ => {}
     }
+
     let is_apply = verb == "patch" && call.content_type == write::APPLY;
     let authorized_verb = if is_apply { "apply" } else { verb };
     measurement.set_verb(authorized_verb);
@@ -234,6 +242,7 @@ async fn resource(
     if verb == "create" && call.target.subresource.is_empty() && body::is_small_json(&call.content_type, &incoming) {
         return write::create_in_one_call(&call, body::collect(incoming).await?, wanted).await;
     }
+
     let body = body::read_authorized(&call.api, wanted, incoming).await?;
     match verb {
         "create" if call.target.subresource == "eviction" => delete::evict(&call, body).await,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use http::StatusCode;
 use rand::RngExt;
-use sampan_api::{Revision, local_watch::LocalWatch, rpc};
+use sampan_api::{Revision, local_watch::LocalWatch, rpc, views::ObjectMeta};
 use serde_json::json;
 use std::{
     ops::Range,
@@ -123,7 +123,8 @@ fn start_of(query: &Query) -> Result<(Revision, Initial), Failure> {
 
 /// Ends the events at a time, but not within a revision: the client resumes after the revision of its last event.
 fn until(mut events: impl Events, end: impl Future<Output = ()>) -> impl Events {
-    let (mut end, mut continues) = (Box::pin(end), false);
+    let mut end = Box::pin(end);
+    let mut continues = false;
     stream::poll_fn(move |context| {
         if !continues && end.as_mut().poll(context).is_ready() {
             return Poll::Ready(None);
@@ -172,7 +173,7 @@ impl Encoder {
             let mut metadata = json!({"resourceVersion": event.revision.to_string()});
             let initial = std::mem::replace(&mut self.initial, Initial::Done);
             if initial == Initial::SendAndMark {
-                metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
+                metadata[ObjectMeta::ANNOTATIONS] = json!({"k8s.io/initial-events-end": "true"});
             }
             if self.has_bookmarks {
                 // The first object has the columns again, for clients that skip bookmarks.

@@ -1,5 +1,9 @@
 //! The summary of a snapshot file.
-use sampan_api::{Object, framing::Batch};
+use sampan_api::{
+    Object,
+    framing::Batch,
+    views::{AuthorityRotation, ClusterStatus, MemberSpec, MemberStatus},
+};
 use sampan_state::{CheckpointError, CheckpointItem, Header, features};
 use serde_json::Value;
 use std::{borrow::Cow, collections::BTreeMap};
@@ -44,11 +48,12 @@ pub struct Member {
 impl Member {
     fn of(object: &Object) -> Option<Self> {
         let spec = object.field_value("spec");
+        let protections = object.field_value("status")[MemberStatus::PROTECTIONS].take();
         Some(Member {
-            id: spec["id"].as_u64()?,
+            id: spec[MemberSpec::ID].as_u64()?,
             name: object.metadata.name.clone(),
-            address: spec["address"].as_str()?.to_owned(),
-            protections: serde_json::from_value(object.field_value("status")["protections"].take()).unwrap_or_default(),
+            address: spec[MemberSpec::ADDRESS].as_str()?.to_owned(),
+            protections: serde_json::from_value(protections).unwrap_or_default(),
         })
     }
 }
@@ -85,7 +90,8 @@ pub(crate) struct Summary {
 impl Summary {
     /// Decodes each record as a server does, so that a file with a summary can be loaded.
     pub fn of(batch: Batch) -> Result<Self, CheckpointError> {
-        let (mut summary, cluster) = (Summary::default(), features::key());
+        let mut summary = Summary::default();
+        let cluster = features::key();
         for item in CheckpointItem::decode_all(batch) {
             match item? {
                 CheckpointItem::Header(header) => summary.header = Some(*header),
@@ -126,7 +132,8 @@ impl Summary {
 
     /// Returns the contents of a whole file of this size.
     pub fn contents(&self, bytes: u64) -> Contents {
-        let (mut objects, mut blobs) = (BTreeMap::<String, u64>::new(), 0);
+        let mut objects = BTreeMap::<String, u64>::new();
+        let mut blobs = 0;
         for (section, count) in &self.sections {
             match section {
                 Section::Objects(resource) => *objects.entry(resource.to_string()).or_default() += *count as u64,
@@ -136,6 +143,9 @@ impl Summary {
         }
         let header = self.header.clone().unwrap_or_default();
         let status = self.status.clone().unwrap_or_default();
+        let status = ClusterStatus::new(&status);
+        let rotation = status.authority();
+
         Contents {
             cluster_name: name_in(&header.cluster).to_owned(),
             cluster: header.cluster,
@@ -144,8 +154,11 @@ impl Summary {
             term: header.term,
             voters: header.members.map(|members| members.voters).unwrap_or_default(),
             members: self.members.clone(),
-            level: status["level"].as_u64().unwrap_or_default(),
-            is_rotating: status["authority"]["step"].as_str().is_some_and(|step| step != "Done"),
+            level: status
+                .level()
+                .and_then(|level| level.try_into().ok())
+                .unwrap_or_default(),
+            is_rotating: rotation.has(AuthorityRotation::STEP) && rotation.step() != "Done",
             objects,
             blobs,
             blob_bytes: self.blob_bytes,

@@ -23,10 +23,13 @@ const NICE: i32 = -15;
 /// Time in which a killed process ends.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Leaves the session of the agent, and closes the descriptors that the agent has inherited. Call it before any is opened.
-pub fn detach() {
+/// Leaves the session of the agent, and closes the descriptors that the agent has inherited.
+///
+/// # Safety
+/// Nothing in the process may own a descriptor above 2.
+pub unsafe fn detach() {
     let _ = rustix::process::setsid();
-    // SAFETY: it takes numbers only, and nothing in this process owns a descriptor above 2 yet.
+    // SAFETY: it takes numbers only, and the caller guarantees that these descriptors have no owner.
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0) };
     let _ = thread::set_name(c"sampan-network");
 }
@@ -54,7 +57,8 @@ pub fn confine(parent: Pid) -> io::Result<()> {
     descriptors.current = descriptors.maximum;
     let _ = rustix::process::setrlimit(Resource::Nofile, descriptors);
     thread::set_no_new_privs(true)?;
-    let (user, group) = (Uid::from_raw(WORKER_ID), Gid::from_raw(WORKER_ID));
+    let user = Uid::from_raw(WORKER_ID);
+    let group = Gid::from_raw(WORKER_ID);
     thread::set_thread_groups(&[])?;
     thread::set_thread_res_gid(group, group, group)?;
     thread::set_thread_res_uid(user, user, user)?;
@@ -95,7 +99,8 @@ impl Process {
     pub fn of_peer(socket: &UnixStream) -> Option<Self> {
         let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
         let mut length = size_of::<libc::ucred>() as libc::socklen_t;
-        let (fd, value) = (socket.as_raw_fd(), (&raw mut peer).cast());
+        let fd = socket.as_raw_fd();
+        let value = (&raw mut peer).cast();
         // SAFETY: the kernel writes at most `length` bytes to `peer`. After an error the pid stays 0.
         unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, value, &raw mut length) };
         Process::open(Pid::from_raw(peer.pid)?).ok()

@@ -63,18 +63,22 @@ pub struct Server {
 
 impl Server {
     /// Becomes the keeper of `dir`, and announces that.
+    #[allow(unsafe_code)] // The call of `detach`.
     pub fn begin(dir: &Path, cache: PathBuf) -> Result<Server, SetupError> {
-        let (dir, spec) = sampan_shim::pod::detach(dir)?;
+        // SAFETY: this is the keeper's first step, before which the binary has opened nothing.
+        let (dir, spec) = unsafe { sampan_shim::pod::detach(dir) }?;
         if spec.network_on_stdin {
             let entered = move_into_link_name_space(stdin(), Some(LinkNameSpaceType::Network));
             entered.doing(|| "cannot enter the pods' network namespace".to_owned())?;
         }
+
         let (socket, signals) = sampan_shim::pod::open_inputs(&dir)?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).and_then(|epoll| {
             Source::Socket.watch(&epoll, &socket)?;
             Source::Signals.watch(&epoll, &signals).map(|()| epoll)
         });
         let epoll = epoll.doing(|| "cannot wait for events".to_owned())?;
+
         sampan_shim::pod::announce(&dir)?;
         Ok(Server {
             epoll,
@@ -96,7 +100,8 @@ impl Server {
 
     /// Runs until it has neither a pod nor a client, or has stopped its pods after SIGTERM.
     pub fn serve(mut self) -> io::Result<()> {
-        let (begun, mut events) = (Instant::now(), Vec::with_capacity(256));
+        let begun = Instant::now();
+        let mut events = Vec::with_capacity(256);
         loop {
             let is_unused = self.pods.is_empty() && self.peers.is_empty();
             if self.continue_stop() || (is_unused && (self.last > 0 || begun.elapsed() >= CONNECT_TIMEOUT)) {
@@ -217,14 +222,17 @@ impl Server {
 
     fn report_activity(&mut self, number: u64) {
         if let Some(pod) = self.pods.get(&number).filter(|pod| pod.is_running()) {
-            let (watcher, activity, pod) = (pod.watcher, pod.activity.clone(), pod.uid.clone());
+            let watcher = pod.watcher;
+            let activity = pod.activity.clone();
+            let pod = pod.uid.clone();
             self.send(watcher, &Message::Activity { pod, activity });
         }
     }
 
     fn report_event(&mut self, number: u64, event: sampan_shim::Event) {
         if let Some(pod) = self.pods.get(&number) {
-            let (watcher, pod) = (pod.watcher, pod.uid.clone());
+            let watcher = pod.watcher;
+            let pod = pod.uid.clone();
             self.send(watcher, &Message::Event { pod, event });
         }
     }

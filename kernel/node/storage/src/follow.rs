@@ -1,13 +1,15 @@
-//! Watches the volumes and snapshots of this node, with one task for each, and reports on their data in `status.data`.
-//!
-//! Keeps the invariant V2 of `docs/internals/storage.md`.
-use super::{Storage, StorageError, attach::remote_layout};
+//! Watches the volumes and snapshots of this node, with one task for each, which reconciles its `data`.
+mod data;
+
+use super::{Storage, StorageError};
+use data::is_discarded;
 use futures::future::OptionFuture;
-use sampan_api::{Key, Object, Operation, Reason, Write, rpc, storage};
+use sampan_api::{
+    Key, Object, Reason, rpc, storage,
+    views::{PersistentVolumeSpec, PersistentVolumeStatus},
+};
 use sampan_client::{WatchEvent, list_and_watch};
-use sampan_node_plugins::storage::{Backing, Layout};
 use sampan_tasks::supervision::supervised;
-use serde_json::{Value, json};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
@@ -20,9 +22,6 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Interval in which the node looks whether the data of a volume is still there.
 const LOSS_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Annotation of the volumes that were requested for a claim.
-const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
 /// An object's generation, whether its data is to be deleted, whether it is moving, and the parameters that it is to get. Other
 /// changes need no work.
@@ -95,10 +94,13 @@ impl Storage {
 
     /// Wakes the pods that wait for the claim of a volume, if that is bound.
     fn announce_binding(&self, volume: &Object) {
-        if self.bindings.receiver_count() > 0 && volume.field_value("status")["phase"] == "Bound" {
-            let claim = volume.field_value("spec")["claimRef"].take();
-            let [namespace, name] = ["namespace", "name"].map(|field| claim[field].as_str().unwrap_or_default());
-            let _ = self.bindings.send(Key::new(storage::CLAIMS, namespace, name));
+        let is_bound = || PersistentVolumeStatus::new(&volume.field_value("status")).phase() == "Bound";
+        if self.bindings.receiver_count() > 0 && is_bound() {
+            let spec = volume.field_value("spec");
+            let claim = PersistentVolumeSpec::new(&spec).claim_ref();
+            let _ = self
+                .bindings
+                .send(Key::new(storage::CLAIMS, claim.namespace(), claim.name()));
         }
     }
 
@@ -134,187 +136,6 @@ impl Storage {
             }
             had_data = has_data;
             sleep(LOSS_INTERVAL).await;
-        }
-    }
-
-    async fn reconcile(self: &Arc<Self>, key: &Key) -> Result<(), StorageError> {
-        // A watch may be behind, and data must not be deleted or created for an old state.
-        let object = self.plane.get(key).await?;
-        let Some(object) = object.filter(|object| object.metadata.labels.get(storage::NODE_LABEL) == Some(&self.node))
-        else {
-            return Ok(());
-        };
-        let result = self.reconcile_data(&object).await;
-        self.room_changed.notify_one();
-        let (field, value) = match &result {
-            Ok(Some(report)) => report.clone(),
-            Ok(None) | Err(StorageError::Api(_)) => return result.map(drop),
-            Err(error) => ("error", error.to_string().into()),
-        };
-        let mut data = json!({"error": null});
-        data[field] = value;
-        let known = &object.field_value("status")["data"];
-        if known[field] != data[field] || known["error"] != data["error"] {
-            if field == "bytes" && known["bytes"].is_null() && object.kind == "PersistentVolume" {
-                data = self.first_report(&object, data).await?;
-            }
-            let write = Write::new(key.clone(), Operation::MergeStatus(json!({"status": {"data": data}})));
-            self.plane
-                .commit(write.expecting(object.metadata.resource_version))
-                .await?;
-        }
-        // The annotations and the name of a snapshot are its user's, and may be those of any volume.
-        if field == "bytes" && object.kind == "PersistentVolume" {
-            self.modify(key.clone(), &object).await?;
-        }
-        result.map(drop)
-    }
-
-    /// Completes the report on a new volume, and tells its claim if the size is not enforced.
-    async fn first_report(self: &Arc<Self>, volume: &Object, mut data: Value) -> Result<Value, StorageError> {
-        let name = volume.metadata.name.clone();
-        let layout = self.blocking(move |storage| Ok(storage.existing(&name)?.1)).await?;
-        let why = match layout.backing {
-            Backing::Directory => "the volume is a directory without a project quota; the class image enforces sizes",
-            Backing::Remote => "the volume can use all space of its file server",
-            _ => return Ok(data),
-        };
-        if layout.backing == Backing::Remote {
-            match self.topology(volume, layout).await {
-                Ok(labels) => (data["remote"], data["topology"]) = (true.into(), labels),
-                Err(error) => {
-                    let key = Key::new(storage::VOLUMES, "", &volume.metadata.name);
-                    let status = json!({"status": {"data": {"error": error.to_string()}}});
-                    self.plane
-                        .commit(Write::new(key, Operation::MergeStatus(status)))
-                        .await?;
-                    return Err(error);
-                }
-            }
-        }
-        self.record_claim_event(volume, false, "SizeNotEnforced", why.to_owned());
-        Ok(data)
-    }
-
-    /// Returns the labels that a node needs to reach a remote volume.
-    async fn topology(self: &Arc<Self>, volume: &Object, layout: Layout) -> Result<Value, StorageError> {
-        let driver = self.drivers.of(volume).await?;
-        let keys = self.blocking(move |_| driver.topology(&layout)).await?;
-        let node = self.plane.get(&Key::new("nodes", "", &self.node)).await?;
-        let labels = node.unwrap_or_default().metadata.labels;
-        let label = |key: String| match labels.get(&key) {
-            Some(value) => Ok((key, Value::from(value.as_str()))),
-            None => Err(StorageError::Refused(format!(
-                "the driver's topology needs the label {key}: set it on the node"
-            ))),
-        };
-        keys.into_iter().map(label).collect()
-    }
-
-    /// Returns the field of `status.data` to report, with its value.
-    async fn reconcile_data(self: &Arc<Self>, object: &Object) -> Result<Option<(&'static str, Value)>, StorageError> {
-        let meta = &object.metadata;
-        let is_snapshot = object.kind == "VolumeSnapshot";
-        // Names of volumes have no underscore.
-        let name = if is_snapshot {
-            format!("snapshot_{}", meta.uid)
-        } else {
-            meta.name.clone()
-        };
-        if is_discarded(object) && object.field_value("status")["data"]["deleted"] == true {
-            return Ok(None);
-        }
-        if let Some(layout) = remote_layout(object) {
-            let name = name.clone();
-            self.blocking(move |storage| Ok(storage.store.lock(&name)?.adopt(&layout)?))
-                .await?;
-        }
-        if is_discarded(object) {
-            let driver = if is_snapshot {
-                None
-            } else {
-                Some(self.drivers.of(object).await?)
-            };
-            self.blocking(move |storage| match driver {
-                Some(driver) => storage.delete(&driver),
-                None => Ok(storage.store.lock(&name)?.delete()?),
-            })
-            .await?;
-            return Ok(Some(("deleted", true.into())));
-        }
-        let spec = object.field_value("spec");
-        if !is_snapshot && spec["csi"].is_null() {
-            return Ok(None);
-        }
-        if !is_snapshot {
-            let volume = object.clone();
-            self.blocking(move |storage| storage.own(&volume)).await?;
-        }
-        let source = meta.annotations.get(storage::SOURCE).cloned();
-        let data = name.clone();
-        let bytes = match self.blocking(move |storage| Ok(storage.store.layout(&data)?)).await? {
-            Some(layout) if Some(layout.bytes) >= storage::bytes(&spec["capacity"]) => layout.bytes,
-            // An empty volume in its place would hide the loss.
-            None if object.field_value("status")["data"]["bytes"].is_u64() => return Err(StorageError::Missing(name)),
-            _ if is_snapshot => {
-                let source = source.unwrap_or_default();
-                let volume = self.plane.get(&Key::new(storage::VOLUMES, "", &source)).await?;
-                let volume = volume.ok_or(StorageError::Missing(source))?;
-                check_source(object, &volume)?;
-                let driver = self.drivers.of(&volume).await?;
-                self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
-            }
-            // A volume that a user wrote names existing data, and the name may be mistyped.
-            None if !meta.annotations.contains_key(PROVISIONED_BY) => {
-                let driver = self.drivers.of(object).await?;
-                self.blocking(move |storage| storage.find_remote(&driver)).await?
-            }
-            _ => {
-                let driver = self.drivers.of(object).await?;
-                self.blocking(move |storage| storage.provision(&driver, source.as_deref()))
-                    .await?
-            }
-        };
-        Ok(Some(("bytes", bytes.into())))
-    }
-}
-
-fn is_discarded(object: &Object) -> bool {
-    object.metadata.deletion_timestamp.is_some() && object.metadata.annotations.contains_key(storage::DELETE_DATA)
-}
-
-/// Checks that a volume is that of a snapshot's claim. The annotation that names it is no proof: users can write it.
-fn check_source(snapshot: &Object, volume: &Object) -> Result<(), StorageError> {
-    let claim = volume.field_value("spec")["claimRef"].take();
-    let wanted = snapshot.field_value("spec")["source"]["persistentVolumeClaimName"].take();
-    if claim["namespace"] == snapshot.metadata.namespace && claim["name"] == wanted {
-        return Ok(());
-    }
-    Err(StorageError::Refused(format!(
-        "the volume {} does not belong to the snapshot's claim: delete the snapshot and create it again",
-        volume.metadata.name
-    )))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_snapshot_copies_only_the_volume_of_its_claim() {
-        let snapshot = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
-            "metadata": {"name": "s", "namespace": "mine"}, "spec": {"source": {"persistentVolumeClaimName": "data"}}});
-        let snapshot = Object::from_value(&snapshot).unwrap();
-        for (claim, is_allowed) in [
-            (json!({"namespace": "mine", "name": "data"}), true),
-            (json!({"namespace": "theirs", "name": "data"}), false),
-            (json!({"namespace": "mine", "name": "other"}), false),
-            (Value::Null, false),
-        ] {
-            let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "v"},
-                "spec": {"claimRef": claim}});
-            let volume = Object::from_value(&volume).unwrap();
-            assert_eq!(check_source(&snapshot, &volume).is_ok(), is_allowed, "{claim}");
         }
     }
 }

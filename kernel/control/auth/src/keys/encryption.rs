@@ -3,7 +3,7 @@
 //! The request is `status.encryption.retire` of a Member, and names the key that must go. So it waits for a server that is down,
 //! and a server that has crashed knows whether it has made a new key already. The server removes the field when it is done.
 use crate::keys::{ENCRYPTED_LEVEL, disk::DiskKeys};
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Selection, Write};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Selection, Write, views::MemberStatus};
 use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::features;
 use sampan_tasks::backoff::Backoff;
@@ -37,7 +37,7 @@ struct Status {
 
 impl Status {
     fn of(member: &Object) -> Self {
-        serde_json::from_value(member.field_value("status")["encryption"].take()).unwrap_or_default()
+        serde_json::from_value(member.field_value("status")[MemberStatus::ENCRYPTION].take()).unwrap_or_default()
     }
 }
 
@@ -84,7 +84,8 @@ impl Encryption {
             return Ok(true);
         };
         let before = Status::of(&member);
-        let (disk, retire) = (self.disk.clone().lock_owned().await, before.retire.clone());
+        let disk = self.disk.clone().lock_owned().await;
+        let retire = before.retire.clone();
         let level = features::in_force(&self.replica.snapshot());
         let status = sampan_tasks::spawn_blocking(move || advance(&disk, retire, level)).await;
         let mut status = status.map_err(|error| ApiError::internal(error.to_string()))?;

@@ -13,6 +13,7 @@ use sampan_api::{
     ApiError, Object, Operation, Selection, Write,
     json::FieldValue,
     rpc::{PushKeysRequest, keys_client::KeysClient},
+    views::{ClusterStatus, MemberStatus},
 };
 use sampan_replica::{
     ReplicaHandle,
@@ -58,7 +59,9 @@ fn parse(text: &str) -> Option<ById> {
 /// Returns the purposes of all keys, by their ids.
 fn purposes(state: &Snapshot) -> Value {
     let cluster = state.get(&features::key());
-    cluster.map_or(Value::Null, |cluster| cluster.field_value("status")["keys"].take())
+    cluster.map_or(Value::Null, |cluster| {
+        cluster.field_value("status")[ClusterStatus::KEYS].take()
+    })
 }
 
 /// Returns the ids of the keys with a purpose.
@@ -69,10 +72,8 @@ pub fn listed(state: &Snapshot, purpose: &str) -> Vec<String> {
 }
 
 fn reported(member: &Object) -> Vec<String> {
-    member.field_value("status")["keys"]
-        .strings()
-        .map(str::to_owned)
-        .collect()
+    let status = member.field_value("status");
+    MemberStatus::new(&status).keys().iter().map(str::to_owned).collect()
 }
 
 /// Returns the members that have not reported a key as being on their disks.
@@ -118,7 +119,8 @@ impl SharedKeys {
     /// Stores a key, lists it for the other servers, and returns its id. [`lacking`] tells when they have it.
     pub async fn add(&self, purpose: &str, secret: &[u8]) -> Result<String, ApiError> {
         let dir = self.dir.clone().lock_owned().await;
-        let (id, mut keys) = (digest_of(secret), self.held.borrow().clone());
+        let id = digest_of(secret);
+        let mut keys = self.held.borrow().clone();
         keys.insert(id.clone(), Bytes::copy_from_slice(secret));
         let _locked = self.replace(dir, keys).await?;
         self.list(&id, Some(purpose)).await?;
@@ -142,7 +144,8 @@ impl SharedKeys {
     pub async fn update(&self, received: Vec<Bytes>) -> Result<(), ApiError> {
         let dir = self.dir.clone().lock_owned().await;
         self.replica.barrier().await?;
-        let (listed, mut keys) = (purposes(&self.replica.snapshot()), self.held.borrow().clone());
+        let listed = purposes(&self.replica.snapshot());
+        let mut keys = self.held.borrow().clone();
         keys.extend(received.into_iter().map(|key| (digest_of(&key), key)));
         keys.retain(|id, _| listed.get(id).is_some());
         self.replace(dir, keys).await.map(drop)
@@ -153,7 +156,8 @@ impl SharedKeys {
         if *self.held.borrow() == keys {
             return Ok(dir);
         }
-        let (held, changes) = (self.held.clone(), self.changes.clone());
+        let held = self.held.clone();
+        let changes = self.changes.clone();
         let write = move || {
             let path = dir.dir().join(FILE);
             let failed = |error| ApiError::unavailable(format!("cannot write {}: {error}", path.display()));
@@ -187,7 +191,8 @@ impl SharedKeys {
             let others = lacking(&self.replica.snapshot(), id).into_iter();
             let others = others.filter(|peer| peer.id != peers.own().member);
             pushes.extend(others.map(|peer| {
-                let (id, push) = (peer.id, push_to(peers, peer, key.clone()));
+                let id = peer.id;
+                let push = push_to(peers, peer, key.clone());
                 async move { Some((id, push.await.err()?)) }
             }));
         }

@@ -12,7 +12,7 @@ mod validate;
 use pattern::Pattern;
 use report::Report;
 use rules::{Place, Rules};
-use sampan_api::{ApiError, Object, json::FieldValue};
+use sampan_api::{ApiError, Object, json::FieldValue, views::ObjectMeta};
 use sampan_kinds::schema::Path;
 use sampan_patch::field_manager::{CustomSchema, ListType};
 use serde_json::{Map, Value, json};
@@ -96,7 +96,8 @@ impl Node {
                 ))
             })
         });
-        let (inner, path) = (place.below(schema, "properties"), path.field("properties"));
+        let inner = place.below(schema, "properties");
+        let path = path.field("properties");
         let property =
             |(name, one): (&String, _)| (name.clone(), Node::compile(one, inner, Path::Key(&path, name), report));
         let mut properties: Vec<_> = schema["properties"].entries().map(property).collect();
@@ -252,7 +253,7 @@ fn content(object: &Object) -> Result<Value, ApiError> {
         name => json!({ "name": name }),
     };
     if !meta.generate_name.is_empty() {
-        metadata["generateName"] = json!(meta.generate_name);
+        metadata[ObjectMeta::GENERATE_NAME] = json!(meta.generate_name);
     }
     let own = [json!(object.api_version), json!(object.kind), metadata];
     fields.extend(RESOURCE_FIELDS.map(str::to_owned).into_iter().zip(own));

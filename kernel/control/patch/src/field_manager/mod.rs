@@ -60,6 +60,7 @@ impl<V: CustomVersion> Apply<'_, V> {
         if let Some(path) = merge::find_duplicate(shape, &manifest) {
             return Err(ApiError::bad_request(format!("{path}: duplicate entries for this key")));
         }
+
         let claimed = FieldSet::of_manifest(shape, &manifest);
         let Some(stored) = stored else {
             let mut object = self.manifest.clone();
@@ -70,11 +71,13 @@ impl<V: CustomVersion> Apply<'_, V> {
             owners.store(&mut object);
             return Ok(object.into());
         };
+
         let mut live = Document::from(stored);
         // The record is written anew, and may be as large as the rest.
         live.metadata.managed_fields.clear();
         schema::set_defaults(&mut live);
         let mut live = live.to_value();
+
         let mut owners = Owners::before_apply(stored, || FieldSet::all(shape, &live), self.now);
         let mut applied = std::mem::take(&mut owners.entry(self.manager, ManagedOperation::Apply).fields);
         let claims_the_same = applied == claimed;
@@ -89,12 +92,14 @@ impl<V: CustomVersion> Apply<'_, V> {
         let mut owned = claimed.clone();
         owners.0.iter().for_each(|owner| owned.extend(&owner.fields));
         merge::prune(shape, &mut merged, &applied, &owned);
+
         let mut next = Document::from_value(merged)?;
         schema::set_defaults(&mut next);
         if self.custom.is_none() && stored.kind == "Pod" {
             // A selector is owned as a whole, so what the server has merged into it would be a conflict.
             sampan_kinds::pod::keep_merged_label_keys(&Document::from(stored), &mut next);
         }
+
         let merged = next.to_value();
         go_types::align(&mut live, &merged);
         if owners.0.iter().any(|owner| !owner.fields.is_empty()) {
@@ -103,6 +108,7 @@ impl<V: CustomVersion> Apply<'_, V> {
             }
             owners.release_changed(shape, &live, &merged);
         }
+
         let owner = owners.entry(self.manager, ManagedOperation::Apply);
         // A repeated apply keeps its time, so that it writes nothing.
         let time = owner.time.filter(|_| claims_the_same && merged == live);
@@ -127,7 +133,8 @@ pub fn record_creation(
     manager: &str,
     now: Timestamp,
 ) -> Result<(), ApiError> {
-    let (head, metadata) = (document.head(), serde_json::json!(document.metadata));
+    let head = document.head();
+    let metadata = serde_json::json!(document.metadata);
     let fields = FieldSet::of_object(
         shape_of(custom, &head)?,
         document.iter().chain([("metadata", &metadata)]),
@@ -164,7 +171,9 @@ pub fn record_update(
     if owners.0.is_empty() {
         return Ok(());
     }
-    let (shape, before, after) = (shape_of(custom, stored)?, stored.to_value(), next.to_value());
+    let shape = shape_of(custom, stored)?;
+    let before = stored.to_value();
+    let after = next.to_value();
     let mut changed = owners.release_changed(shape, &before, &after);
     if !changed.is_empty() {
         let owner = owners.entry(manager, ManagedOperation::Update);
@@ -178,7 +187,8 @@ pub fn record_update(
 /// Keeps the stored record if an admitted apply would change nothing but its times. Admission may restore what a manifest
 /// leaves empty, such as `clusterIP: ""`.
 pub fn keep_times(custom: Option<&impl CustomVersion>, stored: &Object, next: &mut Object) {
-    let (recorded, given) = (&stored.metadata.managed_fields, &next.metadata.managed_fields);
+    let recorded = &stored.metadata.managed_fields;
+    let given = &next.metadata.managed_fields;
     let timeless = |entry: &ManagedFieldsEntry| ManagedFieldsEntry {
         time: None,
         ..entry.clone()
@@ -196,7 +206,8 @@ pub fn keep_times(custom: Option<&impl CustomVersion>, stored: &Object, next: &m
 /// Returns whether two versions of an object agree in all that an update can own.
 fn has_same_owned_fields(custom: Option<&impl CustomVersion>, one: &Object, other: &Object) -> bool {
     let owns_status = custom.is_some_and(|custom| !custom.has_status());
-    let (before, after) = (&one.metadata, &other.metadata);
+    let before = &one.metadata;
+    let after = &other.metadata;
     (&before.labels, &before.annotations) == (&after.labels, &after.annotations)
         && (&before.finalizers, &before.owner_references) == (&after.finalizers, &after.owner_references)
         && one.fields.same(&other.fields, |name| owns_status || name != "status")

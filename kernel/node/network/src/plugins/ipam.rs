@@ -156,7 +156,8 @@ impl Ipam {
         if let Some(has) = has {
             return Ok(has);
         }
-        let (mut planned, mut known) = (self.planned.subscribe(), self.known.subscribe());
+        let mut planned = self.planned.subscribe();
+        let mut known = self.known.subscribe();
         if timeout(PLAN_TIMEOUT, planned.wait_for(|planned| *planned))
             .await
             .is_err()
@@ -338,7 +339,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn before_the_first_plans_a_pod_gets_only_its_earlier_addresses() {
         let ipam = ipam();
         let earlier = Ipv4Addr::new(10, 42, 0, 9);

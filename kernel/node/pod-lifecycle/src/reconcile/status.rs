@@ -1,12 +1,12 @@
 //! Builds a pod's status as Kubernetes defines it.
+mod conditions;
+
 use super::{
-    Actual, Container, ContainerSpec, Desired, Millis, Role, Sandbox, State, StopCause, Terminated, Waiting, resize,
-    restart_rules, size,
+    Actual, Container, ContainerSpec, Desired, Millis, Role, State, StopCause, Terminated, Waiting, restart_rules, size,
 };
 use crate::pod::priority::qos_class;
+use conditions::conditions;
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
-use sampan_api::pod_model::is_finished;
-use sampan_client::{NODE_CONDITIONS, TERMINATED_BY_NODE};
 
 /// Longest termination messages of all containers of a pod, in bytes. Each container has an equal share.
 const MAX_POD_MESSAGES: usize = 12 << 10;
@@ -22,7 +22,8 @@ pub fn status(desired: &Desired, actual: &mut Actual, host_ips: &[String], now: 
             .collect();
         (!list.is_empty() && !actual.never_began()).then_some(list)
     };
-    let (init, main) = (statuses(Role::is_init), statuses(|role| role == Role::Main));
+    let init = statuses(Role::is_init);
+    let main = statuses(|role| role == Role::Main);
     let ephemeral = statuses(|role| role == Role::Ephemeral);
     let phase = phase(desired, actual);
     let conditions = conditions(desired, actual, phase, now);
@@ -65,7 +66,6 @@ fn container_status(
     spec: &ContainerSpec,
     container: &Container,
 ) -> core::ContainerStatus {
-    let mut started = container.started;
     let mut state = core::ContainerState::default();
     match &container.state {
         State::Running { since } => {
@@ -78,12 +78,15 @@ fn container_status(
             state.waiting = Some(waiting(desired, actual, spec, reason))
         }
     }
+
     // An init container is ready when it has succeeded.
+    let mut started = container.started;
     let mut ready = container.ready && spec.role != Role::Ephemeral;
     if spec.role == Role::Init {
         ready = container.state.ended().is_some_and(Terminated::has_succeeded);
         started = container.state.is_running();
     }
+
     let image = if container.image.name.is_empty() {
         &spec.image
     } else {
@@ -94,6 +97,7 @@ fn container_status(
     } else {
         &spec.size
     };
+
     core::ContainerStatus {
         resources: Some(size.resources()),
         allocated_resources: spec.size.resources().requests,
@@ -227,176 +231,4 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
     } else {
         "Pending"
     }
-}
-
-fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) -> Vec<core::PodCondition> {
-    let finished = is_finished(phase);
-    let unready: Vec<&str> = names(desired, actual, |spec, c| {
-        matches!(spec.role, Role::Sidecar | Role::Main) && !c.ready
-    });
-    let incomplete: Vec<&str> = names(desired, actual, |spec, c| match spec.role {
-        Role::Init => c.state.ended().is_none_or(|ended| !ended.has_succeeded()),
-        Role::Sidecar => !c.started,
-        Role::Main | Role::Ephemeral => false,
-    });
-    let because = |reason: &str, message: String| (Some(reason.to_owned()), Some(message));
-    let nothing = (None, None);
-    let completed = finished.then(|| {
-        (
-            Some(format!("Pod{}", if phase == "Succeeded" { "Completed" } else { phase })),
-            None,
-        )
-    });
-    let initialized = match incomplete.as_slice() {
-        _ if actual.initialized => (true, nothing.clone()),
-        [] => (true, nothing.clone()),
-        list => {
-            let message = format!("containers with incomplete status: [{}]", list.join(" "));
-            (false, because("ContainersNotInitialized", message))
-        }
-    };
-    let containers_ready = match (&completed, unready.as_slice()) {
-        (Some(completed), _) => (false, completed.clone()),
-        (None, []) => (true, nothing.clone()),
-        (None, list) => {
-            let message = format!("containers with unready status: [{}]", list.join(" "));
-            (false, because("ContainersNotReady", message))
-        }
-    };
-    let gate = containers_ready.0.then(|| unmet_readiness_gate(desired)).flatten();
-    let ready = match gate {
-        Some(gate) => {
-            let message = format!("the status of pod readiness gate \"{gate}\" is not \"True\"");
-            (false, because("ReadinessGatesNotReady", message))
-        }
-        None => containers_ready.clone(),
-    };
-    let network = (actual.sandbox == Sandbox::Ready, nothing);
-    let named = [
-        ("PodReadyToStartContainers", network),
-        ("Initialized", initialized),
-        ("Ready", ready),
-        ("ContainersReady", containers_ready),
-    ];
-    let scheduled = scheduled(desired, actual);
-    let mut list: Vec<_> = named
-        .into_iter()
-        .map(|(name, value)| condition(actual, name, value, now))
-        .collect();
-    list.push(scheduled);
-    list.extend(changes(desired, actual, now));
-    for condition in &mut list {
-        condition.observed_generation = desired.pod.metadata.generation;
-    }
-    list.extend(foreign(desired));
-    let mut ended = actual.containers.iter().filter_map(|container| container.state.ended());
-    // A pod that starts again after the shutdown was not evicted.
-    let is_shut_down = phase == "Failed" && ended.any(|run| run.reason == Terminated::INTERRUPTED);
-    let shutdown = is_shut_down.then(|| "The pod was terminated because its node shut down.".to_owned());
-    if let Some(message) = actual.disruption.clone().or(shutdown) {
-        list.retain(|condition| condition.type_ != "DisruptionTarget");
-        let value = (true, because(TERMINATED_BY_NODE, message));
-        list.push(condition(actual, "DisruptionTarget", value, now));
-    }
-    list
-}
-
-/// Returns the conditions of a resize that is not complete, and of the restart of all containers.
-fn changes(desired: &Desired, actual: &mut Actual, now: Millis) -> Vec<core::PodCondition> {
-    let mut list = Vec::new();
-    for kind in [size::PENDING, size::IN_PROGRESS] {
-        if let Some(because) = resize::condition(actual, kind) {
-            list.push(condition(actual, kind, (true, because), now));
-        } else {
-            actual.conditions.remove(kind);
-        }
-    }
-    if restart_rules::may_restart_all(desired) {
-        let trigger = restart_rules::trigger(desired, actual);
-        let because = trigger.map(|index| {
-            (
-                "RestartAllContainersStarted".to_owned(),
-                restart_rules::cause(desired, index),
-            )
-        });
-        list.push(condition(
-            actual,
-            "AllContainersRestarting",
-            (trigger.is_some(), because.unzip()),
-            now,
-        ));
-    }
-    list
-}
-
-fn names<'a>(
-    desired: &'a Desired,
-    actual: &Actual,
-    which: impl Fn(&ContainerSpec, &Container) -> bool,
-) -> Vec<&'a str> {
-    let pairs = desired.containers.iter().zip(&actual.containers);
-    pairs
-        .filter(|(spec, container)| which(spec, container))
-        .map(|(spec, _)| spec.name.as_str())
-        .collect()
-}
-
-type ReasonAndMessage = (Option<String>, Option<String>);
-
-fn condition(
-    actual: &mut Actual,
-    name: &str,
-    (value, because): (bool, ReasonAndMessage),
-    now: Millis,
-) -> core::PodCondition {
-    let entry = actual.conditions.entry(name.to_owned()).or_insert((value, now));
-    if entry.0 != value {
-        *entry = (value, now);
-    }
-    core::PodCondition {
-        type_: name.to_owned(),
-        status: if value { "True" } else { "False" }.to_owned(),
-        reason: because.0,
-        message: because.1,
-        last_transition_time: Some(time(actual.wall.of(entry.1))),
-        ..core::PodCondition::default()
-    }
-}
-
-fn seen(desired: &Desired) -> impl Iterator<Item = &core::PodCondition> {
-    desired
-        .pod
-        .status
-        .iter()
-        .flat_map(|status| status.conditions.iter().flatten())
-}
-
-/// Returns the condition `PodScheduled` as the scheduler wrote it.
-fn scheduled(desired: &Desired, actual: &Actual) -> core::PodCondition {
-    seen(desired)
-        .find(|condition| condition.type_ == "PodScheduled")
-        .cloned()
-        .unwrap_or_else(|| core::PodCondition {
-            type_: "PodScheduled".to_owned(),
-            status: "True".to_owned(),
-            last_transition_time: actual.start_time.map(|at| time(actual.wall.of(at))),
-            ..core::PodCondition::default()
-        })
-}
-
-/// Returns conditions that others wrote.
-fn foreign(desired: &Desired) -> impl Iterator<Item = core::PodCondition> + '_ {
-    seen(desired)
-        .filter(|condition| !NODE_CONDITIONS.contains(&condition.type_.as_str()))
-        .cloned()
-}
-
-/// Returns the first readiness gate whose condition is not true.
-fn unmet_readiness_gate(desired: &Desired) -> Option<&str> {
-    let gates = desired.pod.spec.as_ref()?.readiness_gates.as_ref()?;
-    let open = |name: &str| seen(desired).any(|condition| condition.type_ == name && condition.status == "True");
-    gates
-        .iter()
-        .map(|gate| gate.condition_type.as_str())
-        .find(|name| !open(name))
 }

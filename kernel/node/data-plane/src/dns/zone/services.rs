@@ -73,6 +73,7 @@ impl Zone {
             }
             [path @ .., service, namespace] => (path, *service, *namespace),
         };
+
         let entry = self.entries.get(namespace).and_then(|entries| entries.get(service));
         let Some((entry, facts)) = entry.and_then(|entry| Some((entry, entry.service.as_ref()?))) else {
             if path.is_empty() && (service, namespace) == KUBE_DNS {
@@ -80,6 +81,7 @@ impl Zone {
             }
             return LookupResult::NoName;
         };
+
         match path {
             [] => self.service_itself(name, entry, facts, (service, namespace), kind),
             [protocol] if protocol.starts_with('_') => {
@@ -187,7 +189,8 @@ impl Zone {
                 }
             }
         }
-        let (mut answers, mut additionals) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut additionals = Vec::new();
         // All have the same priority and weight. The weights add up to about 100.
         let weight = u16::try_from(100 / targets.len().max(1)).unwrap_or(1).max(1);
         for (label, (ports, addresses)) in targets.into_iter().filter(|(_, (ports, _))| !ports.is_empty()) {
