@@ -247,69 +247,84 @@ pub fn log(verbose: u8, server: bool) {
 async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Result<ExitCode> {
     let done = |result: Result<()>| result.map(|()| ExitCode::SUCCESS);
     match command {
-        Command::Upgrade(args) => commands::upgrade::run(args, global).await,
-        Command::SecretsEncrypt(args) => done(commands::secrets_encrypt::run(args, &global.session()?).await),
-        Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
-        Command::Member(args) => done(member(args, global).await),
-        Command::Federation(args) => done(commands::federation::run(args, global).await),
-        Command::Certificate(args) => done(commands::certificate::run(args, global, binary).await),
-        Command::Snapshot(args) => done(commands::snapshot::run(args, global, binary).await),
-        Command::Config(args) => done(commands::config::run(args, global).await),
-        Command::Completion(args) => done(commands::version::completion(&args, &binary.command())),
-        Command::Complete(args) => done(commands::complete::run(args, &binary.command()).await),
-        Command::Manual(args) => done(commands::manual::run(&args, binary.command())),
-        Command::ApiResources(args) => done(commands::version::api_resources(&args)),
-        Command::ApiVersions(args) => Ok(commands::api_versions::run(&args)),
-        Command::Auth(args) => commands::auth::run(args, &global.session()?).await,
-        Command::ClusterInfo(args) => done(commands::cluster_info::run(args, &global.session()?).await),
-        Command::Version(args) => done(commands::version::version(&args, global).await),
-        Command::Import(args) => commands::import::run(&args, global).await,
-        Command::Plan(args) => commands::plan::run(args, &global.session()?).await,
-        Command::History(args) => done(commands::history::run(args, &global.session()?).await),
+        // Objects
         Command::Apply(args) if args.plan => commands::apply::plan(&args, &global.session()?).await,
         Command::Apply(args) => done(commands::apply::run(&args, &global.session()?).await),
+        Command::Create(args) => done(commands::create::run(args, global).await),
         Command::Replace(args) => done(commands::apply::replace(args, &global.session()?).await),
         Command::Diff(args) => Ok(commands::diff::run(&args, global).await),
+        Command::Plan(args) => commands::plan::run(args, &global.session()?).await,
         Command::Expose(args) => done(commands::expose::run(args, &global.session()?).await),
         Command::Set(args) => done(commands::set::run(args, &global.session()?).await),
-        Command::Create(args) => done(commands::create::run(args, global).await),
+        Command::Edit(args) => done(commands::edit::run(args, &global.session()?).await),
+        Command::Patch(args) => done(commands::patch::run(args, &global.session()?).await),
+        Command::Label(args) => done(label::run(args, &label::LABELS, &global.session()?).await),
+        Command::Annotate(args) => done(label::run(args, &label::ANNOTATIONS, &global.session()?).await),
+        Command::Delete(args) if args.plan => commands::delete::plan(&args, &global.session()?).await,
+        Command::Delete(args) => done(commands::delete::run(&args, &global.session()?).await),
+
+        // Reading
         Command::Get(args) => done(commands::get::run(&args, &global.session()?).await),
         Command::Describe(args) => done(commands::describe::run(args, &global.session()?).await),
         Command::Explain(args) => done(commands::explain::run(args, global).await),
-        Command::Delete(args) if args.plan => commands::delete::plan(&args, &global.session()?).await,
-        Command::Delete(args) => done(commands::delete::run(&args, &global.session()?).await),
-        Command::Edit(args) => done(commands::edit::run(args, &global.session()?).await),
+        Command::History(args) => done(commands::history::run(args, &global.session()?).await),
+        Command::Events(args) => done(commands::events::run(&args, &global.session()?).await),
+        Command::Top(args) => done(commands::top::run(&args, &global.session()?).await),
+        Command::Wait(args) => done(commands::wait::run(args, &global.session()?).await),
+        Command::Dashboard(args) => done(commands::dashboard::run(&args, global).await),
+
+        // Workloads
+        Command::Run(args) => commands::run::run(args, global).await,
+        Command::Scale(args) => commands::scale::run(args, &global.session()?).await,
+        Command::Autoscale(args) => done(commands::autoscale::run(args, &global.session()?).await),
+        Command::Rollout(args) => done(commands::rollout::run(args, &global.session()?).await),
+        Command::Volume(args) => done(commands::volume::run(args, &global.session()?).await),
+
+        // Running containers
         Command::Logs(args) => done(commands::log_shipping::run(args, global).await),
         Command::Exec(args) => commands::exec::run(args, &global.session()?).await,
         Command::Attach(args) => commands::attach::run(args, &global.session()?).await,
         Command::Cp(args) => commands::cp::run(args, &global.session()?).await,
-        Command::Volume(args) => done(commands::volume::run(args, &global.session()?).await),
-        Command::Run(args) => commands::run::run(args, global).await,
         Command::Debug(args) => commands::debug::run(args, &global.session()?).await,
         Command::Net(args) => done(commands::net::run(args, &global.session()?).await),
         Command::PortForward(args) => done(commands::port_forward::run(args, &global.session()?).await),
-        Command::Scale(args) => commands::scale::run(args, &global.session()?).await,
-        Command::Autoscale(args) => done(commands::autoscale::run(args, &global.session()?).await),
-        Command::Rollout(args) => done(commands::rollout::run(args, &global.session()?).await),
-        Command::Wait(args) => done(commands::wait::run(args, &global.session()?).await),
-        Command::Events(args) => done(commands::events::run(&args, &global.session()?).await),
-        Command::Top(args) => done(commands::top::run(&args, &global.session()?).await),
-        Command::Dashboard(args) => done(commands::dashboard::run(&args, global).await),
-        Command::Taint(args) => done(commands::taint::run(args, &global.session()?).await),
+
+        // Nodes
         Command::Cordon(args) => commands::cordon::run(args, true, &global.session()?).await,
         Command::Uncordon(args) => commands::cordon::run(args, false, &global.session()?).await,
         Command::Drain(args) => commands::drain::run(args, &global.session()?).await,
-        Command::Label(args) => done(label::run(args, &label::LABELS, &global.session()?).await),
-        Command::Annotate(args) => done(label::run(args, &label::ANNOTATIONS, &global.session()?).await),
-        Command::Patch(args) => done(commands::patch::run(args, &global.session()?).await),
+        Command::Taint(args) => done(commands::taint::run(args, &global.session()?).await),
+
+        // Projects
         Command::New(args) => done(sampan_authoring::project::workload::run(&args)),
         Command::Dev(args) => commands::dev::run(args, global, binary).await,
         Command::Plugin(args) => commands::plugin::run(args, global).await,
         Command::Image(args) => done(commands::image::run(args, global, binary).await),
+
+        // The cluster
         Command::Status(args) => {
             let command = async |session: &Session| commands::status::run(&args, session).await;
             done(global.run_and_update_servers(command).await)
         }
+        Command::ClusterInfo(args) => done(commands::cluster_info::run(args, &global.session()?).await),
+        Command::Member(args) => done(member(args, global).await),
+        Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
+        Command::Certificate(args) => done(commands::certificate::run(args, global, binary).await),
+        Command::Auth(args) => commands::auth::run(args, &global.session()?).await,
+        Command::SecretsEncrypt(args) => done(commands::secrets_encrypt::run(args, &global.session()?).await),
+        Command::Snapshot(args) => done(commands::snapshot::run(args, global, binary).await),
+        Command::Upgrade(args) => commands::upgrade::run(args, global).await,
+        Command::Import(args) => commands::import::run(&args, global).await,
+        Command::Federation(args) => done(commands::federation::run(args, global).await),
+
+        // The client itself
+        Command::Config(args) => done(commands::config::run(args, global).await),
+        Command::Version(args) => done(commands::version::version(&args, global).await),
+        Command::ApiResources(args) => done(commands::version::api_resources(&args)),
+        Command::ApiVersions(args) => Ok(commands::api_versions::run(&args)),
+        Command::Completion(args) => done(commands::version::completion(&args, &binary.command())),
+        Command::Complete(args) => done(commands::complete::run(args, &binary.command()).await),
+        Command::Manual(args) => done(commands::manual::run(&args, binary.command())),
     }
 }
 

@@ -3,6 +3,7 @@
 //! Each is a module of [`commands`]. It parses resource arguments with [`sampan_session::targets`], sends requests through
 //! a [`sampan_session::Session`], and prints objects with [`sampan_output::formats`]. The steps that need the code of servers and nodes
 //! are behind [`Binary`].
+mod any_object;
 mod binary;
 pub mod cli;
 mod client;

@@ -36,6 +36,7 @@ pub fn run(
 ) -> Result<ExitCode> {
     let names: Vec<String> = contexts.iter().map(context_thread::name).collect();
     let mut merger = Merger::new(names.clone());
+
     let codes = std::thread::scope(|scope| -> Result<Vec<u8>> {
         let (sender, messages) = mpsc::channel();
         for (index, global) in contexts.iter().enumerate() {
@@ -54,11 +55,14 @@ pub fn run(
         drop(sender);
         Ok(merge(&messages, &names, failed, &mut merger))
     })?;
+
     print!("{}", merger.take_list()?);
     let with_error = names.iter().zip(&codes).filter(|(_, code)| **code == failed);
     let with_error: Vec<&str> = with_error.map(|(name, _)| name.as_str()).collect();
     if !with_error.is_empty() {
-        let (count, all, list) = (with_error.len(), names.len(), with_error.join(", "));
+        let count = with_error.len();
+        let all = names.len();
+        let list = with_error.join(", ");
         terminal::error_line(&format!("error: failed in {count} of {all} contexts: {list}"));
     }
     Ok(ExitCode::from(codes.into_iter().max().unwrap_or(0)))
@@ -89,18 +93,22 @@ fn run_one(
 
 /// Prints the tables of all contexts until their threads have ended, and returns their exit codes.
 fn merge(messages: &Receiver<(usize, Message)>, names: &[String], failed: u8, merger: &mut Merger) -> Vec<u8> {
-    let (mut codes, mut silent) = (vec![failed; names.len()], vec![true; names.len()]);
+    let mut codes = vec![failed; names.len()];
+    let mut silent = vec![true; names.len()];
     let mut deadline = Some(Instant::now() + MERGE_TIMEOUT);
+
     loop {
         let received = match deadline {
             Some(deadline) => messages.recv_timeout(deadline.saturating_duration_since(Instant::now())),
             None => messages.recv().map_err(RecvTimeoutError::from),
         };
+
         match received {
             Ok((index, Message::Reached)) => silent[index] = false,
             Ok((index, Message::Output(part))) => merger.add(index, part),
             Ok((index, Message::Ended(code))) => {
-                (codes[index], silent[index]) = (code, false);
+                codes[index] = code;
+                silent[index] = false;
                 merger.add(index, Part::Listed);
             }
             Err(RecvTimeoutError::Timeout) => {
@@ -111,6 +119,7 @@ fn merge(messages: &Receiver<(usize, Message)>, names: &[String], failed: u8, me
             }
             Err(RecvTimeoutError::Disconnected) => return codes,
         }
+
         if deadline.is_none() || merger.all_listed() {
             deadline = None;
             print!("{}", merger.take_tables());

@@ -10,17 +10,21 @@ use super::{
     plan::{self, Change},
     write_args::{Validate, WriteArgs, word},
 };
-use crate::targets;
+use crate::{
+    any_object::{METADATA, metadata_of, to_text_map},
+    targets,
+};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use prune::Pruning;
 use sampan_api::{
     Key, LabelSelector, Reason,
     rpc::{write_request::Call, write_response::Outcome},
+    views::ObjectMeta,
 };
 use sampan_manifests::{
     custom_kinds,
-    doc::{Doc, text_map},
+    doc::Doc,
     manifest::{Files, Manifest},
 };
 use sampan_output::terminal;
@@ -128,7 +132,7 @@ pub fn sort(mut manifests: Vec<Manifest>, selector: Option<&str>, session: &Sess
     // Definitions are written before their objects.
     manifests.sort_by_key(|manifest| !custom_kinds::is_definition(&manifest.value));
     for manifest in manifests {
-        if !selector.matches(&text_map(&manifest.value, "/metadata/labels")) {
+        if !selector.matches(&to_text_map(metadata_of(&manifest.value).labels())) {
             let key = |doc: Doc| match doc.namespace() {
                 "" if doc.kind.namespaced => Key {
                     namespace: session.namespace.as_str().into(),
@@ -139,6 +143,7 @@ pub fn sort(mut manifests: Vec<Manifest>, selector: Option<&str>, session: &Sess
             sorted.unselected.extend(manifest.doc().ok().map(key));
             continue;
         }
+
         let mut doc = match manifest.doc() {
             Ok(doc) => doc,
             Err(error) => {
@@ -146,10 +151,11 @@ pub fn sort(mut manifests: Vec<Manifest>, selector: Option<&str>, session: &Sess
                 continue;
             }
         };
+
         let namespace = targets::namespace_of(&manifest, &doc, session)?;
         // The server rejects metadata that is not a map, and names the field.
-        if doc.kind.namespaced && doc.value["metadata"].is_object() {
-            doc.value["metadata"]["namespace"] = namespace.into();
+        if doc.kind.namespaced && doc.value[METADATA].is_object() {
+            doc.value[METADATA][ObjectMeta::NAMESPACE] = namespace.into();
         }
         sorted.ready.push(Ready { manifest, doc });
     }
@@ -225,7 +231,8 @@ pub async fn run(args: &ApplyArgs, session: &Session) -> Result<()> {
 
 pub async fn plan(args: &ApplyArgs, session: &Session) -> Result<ExitCode> {
     let (sorted, pruning) = args.read(session)?;
-    let (mut change, mut errors) = (Change::default(), ErrorTracker::default());
+    let mut change = Change::default();
+    let mut errors = ErrorTracker::default();
     let options = args.validate.asked(&args.write_flags);
     for Ready { manifest, doc } in &sorted.ready {
         if args.force
@@ -313,7 +320,7 @@ async fn would_apply(doc: &Doc, session: &Session) -> Result<Written> {
 async fn replace_one(doc: &Doc, options: WriteOptions, session: &Session) -> Result<Written> {
     let mut value = doc.value.clone();
     if custom_kinds::is_custom(doc.kind) && doc.revision() == 0 && !doc.name().is_empty() {
-        value["metadata"]["resourceVersion"] = session.get(&doc.key()).await?.revision().to_string().into();
+        value[METADATA][ObjectMeta::RESOURCE_VERSION] = session.get(&doc.key()).await?.revision().to_string().into();
     }
     session.replace(&value, options).await
 }

@@ -2,11 +2,11 @@
 use crate::remote::{Connection, DetachKeys, End, Streams, pods};
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::{Reason, rpc};
-use sampan_manifests::{
-    doc::{Doc, at, number, text},
-    manifest::Files,
+use sampan_api::{
+    Reason, rpc,
+    views::{Container, ContainerStateTerminated, ContainerStatus, EnvVar},
 };
+use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_output::terminal;
 use sampan_printers::age;
 use sampan_session::{Session, failure};
@@ -60,14 +60,16 @@ pub async fn run(args: AttachArgs, session: &Session) -> Result<ExitCode> {
     let named = pods::named(Some(&args.target), &Files::default(), session).await?;
     let pod = pods::pod_of(named, flags.pod_running_timeout, session).await?;
     pods::check_active(&pod, "attach a container in")?;
-    let container = pods::container(&pod, flags.container.as_deref(), flags.quiet)?;
-    let name = text(container, "/name");
-    if flags.tty && container["tty"] != true && !flags.quiet {
+
+    let container = Container::new(pods::container(&pod, flags.container.as_deref(), flags.quiet)?);
+    let name = container.name();
+    if flags.tty && !container.tty() && !flags.quiet {
         terminal::note(&format!("Unable to use a TTY - container {name} did not allocate one"));
     }
+
     let streams = Streams {
         detach_keys: args.detach_keys,
-        ..Streams::standard(flags.stdin, container["tty"] == true, flags.quiet)?
+        ..Streams::standard(flags.stdin, container.tty(), flags.quiet)?
     };
     let hints = streams.tty && !flags.quiet;
     let connection = Connection::open(&pod, name, process(false), streams, session).await?;
@@ -144,19 +146,21 @@ impl NewContainerArgs {
         if self.tty && !self.stdin {
             bail!("-i/--stdin is required for containers with -t/--tty=true");
         }
-        for (field, is_set) in [("stdin", self.stdin), ("tty", self.tty)] {
+
+        for (field, is_set) in [(Container::STDIN, self.stdin), (Container::TTY, self.tty)] {
             if is_set {
                 container[field] = true.into();
             }
         }
         if let Some(policy) = &self.image_pull_policy {
-            container["imagePullPolicy"] = json!(policy);
+            container[Container::IMAGE_PULL_POLICY] = json!(policy);
         }
+
         for (name, value) in &self.env {
-            let mut variables = container["env"].as_array().cloned().unwrap_or_default();
-            variables.retain(|variable| variable["name"] != *name);
+            let mut variables = Container::new(container).env().as_slice().to_vec();
+            variables.retain(|variable| EnvVar::new(variable).name() != name);
             variables.push(json!({"name": name, "value": value}));
-            container["env"] = variables.into();
+            container[Container::ENV] = variables.into();
         }
         Ok(())
     }
@@ -168,17 +172,22 @@ impl NewContainerArgs {
     pub async fn attach(&self, pod: &Doc, name: &str, timeout: Duration, session: &Session) -> Result<End> {
         let mut warned = String::new();
         let has_started = |pod: &Doc| {
-            let state = &pods::status(pod, name)["state"];
-            let message = text(state, "/waiting/message");
+            let state = ContainerStatus::new(pods::status(pod, name)).state();
+            let message = state.waiting().message();
             if !self.quiet && !message.is_empty() && message != warned {
                 terminal::warn(&format!("container {name}: {message}"));
                 message.clone_into(&mut warned);
             }
-            state["running"].is_object() || last_end(pod, name).is_some()
+            state.running().is_set() || last_end(pod, name).is_some()
         };
         let mut pod = pods::wait(pod, timeout, session, has_started).await?;
-        if pods::status(&pod, name)["state"]["running"].is_object() {
-            let tty = pods::container(&pod, Some(name), true)?["tty"] == true;
+
+        if ContainerStatus::new(pods::status(&pod, name))
+            .state()
+            .running()
+            .is_set()
+        {
+            let tty = Container::new(pods::container(&pod, Some(name), true)?).tty();
             let streams = Streams {
                 detach_keys: self.detach_keys.clone(),
                 ..Streams::standard(self.stdin, tty, self.quiet)?
@@ -198,17 +207,19 @@ impl NewContainerArgs {
 }
 
 /// Returns the state with which a container last ended.
-pub fn last_end<'a>(pod: &'a Doc, container: &str) -> Option<&'a Value> {
-    let ends = ["/state/terminated", "/lastState/terminated"].map(|path| at(pods::status(pod, container), path));
-    ends.into_iter().find(|end| end.is_object())
+pub fn last_end<'a>(pod: &'a Doc, container: &str) -> Option<ContainerStateTerminated<'a>> {
+    let status = ContainerStatus::new(pods::status(pod, container));
+    let ends = [status.state().terminated(), status.last_state().terminated()];
+    ends.into_iter().find(|end| end.is_set())
 }
 
 /// Prints the log of a container that has ended.
 async fn print_ended(pod: &Doc, container: &str, session: &Session) -> Result<End> {
-    let end = last_end(pod, container).unwrap_or(&Value::Null);
-    if end["reason"] == "StartError" {
-        bail!("{}", text(end, "/message"));
+    let end = last_end(pod, container);
+    if let Some(end) = end.filter(|end| end.reason() == "StartError") {
+        bail!("{}", end.message());
     }
+
     let request = rpc::LogsRequest {
         namespace: pod.namespace().to_owned(),
         pod: pod.name().to_owned(),
@@ -221,5 +232,7 @@ async fn print_ended(pod: &Doc, container: &str, session: &Session) -> Result<En
     while let Some(chunk) = log.message().await.map_err(|status| session.error(status))? {
         std::io::stdout().write_all(&chunk.data)?;
     }
-    Ok(End::Exited(number(end, "/exitCode").try_into()?))
+    Ok(End::Exited(
+        end.map_or(0, ContainerStateTerminated::exit_code).try_into()?,
+    ))
 }

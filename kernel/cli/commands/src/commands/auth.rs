@@ -6,8 +6,10 @@ use sampan_api::{
     Key,
     rbac::{ALL, ResourceAction},
     rpc,
+    views::{
+        List, SelfSubjectAccessReview, SelfSubjectReview, SelfSubjectRulesReview, SubjectRulesReviewStatus, UserInfo,
+    },
 };
-use sampan_manifests::doc::{entries, list, plain};
 use sampan_output::{
     Table,
     describe::{RULE_HEADERS, bracketed, rule_rows},
@@ -91,15 +93,17 @@ async fn whoami(output: Option<&Format>, session: &Session) -> Result<()> {
     let question = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
     let value = review(&question, session).await?;
     print(output, &value, || {
-        let user = &value["status"]["userInfo"];
+        let user = SelfSubjectReview::new(&value).status().user_info();
+        let shown = |texts: List<'_, &str>| bracketed(texts.iter().map(str::to_owned));
+
         let mut table = Table::new(["ATTRIBUTE", "VALUE"]);
-        table.row(["Username".to_owned(), plain(&user["username"])]);
-        if let Some(uid) = user["uid"].as_str() {
-            table.row(["UID", uid]);
+        table.row(["Username", user.username()]);
+        if user.has(UserInfo::UID) {
+            table.row(["UID", user.uid()]);
         }
-        table.row(["Groups".to_owned(), bracketed(list(user, "/groups").iter().map(plain))]);
-        for (key, values) in entries(user, "/extra") {
-            table.row([format!("Extra: {key}"), bracketed(list(values, "").iter().map(plain))]);
+        table.row(["Groups".to_owned(), shown(user.groups())]);
+        for (key, values) in user.extra().iter() {
+            table.row([format!("Extra: {key}"), shown(values)]);
         }
         table.to_text(true)
     })
@@ -120,10 +124,8 @@ pub fn resource_named(name: &str) -> Result<(String, bool)> {
 }
 
 async fn can_i(args: &CanIArgs, session: &Session) -> Result<ExitCode> {
-    let (verb, target) = (
-        args.verb.as_deref().unwrap_or_default(),
-        args.resource.as_deref().unwrap_or_default(),
-    );
+    let verb = args.verb.as_deref().unwrap_or_default();
+    let target = args.resource.as_deref().unwrap_or_default();
     let spec = if target.starts_with('/') {
         if args.subresource.is_some() {
             bail!("a URL has no subresources: leave out --subresource");
@@ -142,14 +144,17 @@ async fn can_i(args: &CanIArgs, session: &Session) -> Result<ExitCode> {
         json!({"resourceAttributes": {"verb": verb, "group": on.group, "resource": on.resource,
             "subresource": args.subresource, "namespace": namespace, "name": name}})
     };
+
     let asked = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "spec": spec});
-    let status = review(&asked, session).await?["status"].take();
-    let is_allowed = status["allowed"] == true;
-    match status["reason"].as_str() {
+    let answer = review(&asked, session).await?;
+    let status = SelfSubjectAccessReview::new(&answer).status();
+
+    let is_allowed = status.allowed();
+    match status.reason() {
         _ if args.quiet => {}
         _ if is_allowed => println!("yes"),
-        Some(reason) => println!("no - {reason}"),
-        None => println!("no"),
+        "" => println!("no"),
+        reason => println!("no - {reason}"),
     }
     Ok(if is_allowed {
         ExitCode::SUCCESS
@@ -161,16 +166,19 @@ async fn can_i(args: &CanIArgs, session: &Session) -> Result<ExitCode> {
 async fn list_rules(session: &Session) -> Result<()> {
     let spec = json!({"namespace": session.namespace});
     let asked = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectRulesReview", "spec": spec});
-    let status = review(&asked, session).await?["status"].take();
-    if let Some(why) = status["evaluationError"].as_str() {
-        terminal::warn(&format!("the list is incomplete: {why}"));
+    let answer = review(&asked, session).await?;
+    let status = SelfSubjectRulesReview::new(&answer).status();
+    if status.has(SubjectRulesReviewStatus::EVALUATION_ERROR) {
+        terminal::warn(&format!("the list is incomplete: {}", status.evaluation_error()));
     }
+
+    let rules = status
+        .resource_rules()
+        .as_slice()
+        .iter()
+        .chain(status.non_resource_rules().as_slice());
     let mut table = Table::new(RULE_HEADERS);
-    for row in rule_rows(
-        list(&status, "/resourceRules")
-            .iter()
-            .chain(list(&status, "/nonResourceRules")),
-    ) {
+    for row in rule_rows(rules) {
         table.row(row);
     }
     print!("{}", table.to_text(true));

@@ -2,7 +2,7 @@
 use super::{create, write_args::WriteArgs};
 use anyhow::{Result, bail};
 use clap::{Args, value_parser};
-use sampan_api::quantity;
+use sampan_api::{quantity, views::HorizontalPodAutoscalerSpec};
 use sampan_kinds::horizontal_pod_autoscaler::SCALABLE;
 use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_session::Session;
@@ -69,12 +69,14 @@ fn autoscaler(doc: &Doc, flags: &AutoscalerFlags) -> Result<Value> {
             SCALABLE.join(", ")
         );
     }
+
     let reference = json!({"apiVersion": doc.kind.api_version, "kind": doc.kind.kind, "name": doc.name()});
     let mut spec = json!({"scaleTargetRef": reference, "maxReplicas": flags.max});
     // To kubectl, a negative number stands for the default.
     if let Some(min) = flags.min.filter(|min| *min >= 0) {
-        spec["minReplicas"] = min.into();
+        spec[HorizontalPodAutoscalerSpec::MIN_REPLICAS] = min.into();
     }
+
     let targets = [
         ("cpu", &flags.cpu),
         ("cpu", &flags.cpu_percent),
@@ -85,7 +87,7 @@ fn autoscaler(doc: &Doc, flags: &AutoscalerFlags) -> Result<Value> {
         .map(|(name, target)| json!({"type": "Resource", "resource": {"name": name, "target": target}}))
         .collect();
     if !metrics.is_empty() {
-        spec["metrics"] = metrics.into();
+        spec[HorizontalPodAutoscalerSpec::METRICS] = metrics.into();
     }
     Ok(
         json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",

@@ -1,8 +1,8 @@
 //! `cluster-info`: the addresses of the servers, and of Services that are part of the cluster.
 use anyhow::Result;
 use clap::Args;
-use sampan_api::rpc;
-use sampan_manifests::doc::{Doc, list};
+use sampan_api::{rpc, views::Service};
+use sampan_manifests::doc::Doc;
 use sampan_session::{Session, failure};
 use std::net::{IpAddr, SocketAddr};
 
@@ -43,12 +43,18 @@ pub async fn run(_: ClusterInfoArgs, session: &Session) -> Result<()> {
 
 /// Returns the address of a Service with each of its ports: the one from outside, if it has one.
 fn addresses(service: &Doc) -> Vec<String> {
-    let outside = service.text("/status/loadBalancer/ingress/0/ip").parse::<IpAddr>();
-    let Ok(ip) = outside.or_else(|_| service.text("/spec/clusterIP").parse()) else {
+    let service = Service::new(&service.value);
+    let entry = service.status().load_balancer().ingress().first();
+    let outside = entry.and_then(|entry| entry.ip().parse::<IpAddr>().ok());
+    let Some(ip) = outside.or_else(|| service.spec().cluster_ip().parse().ok()) else {
         return Vec::new();
     };
-    let ports = list(&service.value, "/spec/ports").iter();
-    let ports = ports.filter_map(|port| u16::try_from(port["port"].as_u64()?).ok());
+
+    let ports = service
+        .spec()
+        .ports()
+        .iter()
+        .filter_map(|port| u16::try_from(port.port()).ok());
     ports.map(|port| SocketAddr::new(ip, port).to_string()).collect()
 }
 

@@ -79,6 +79,7 @@ enum Verb {
 pub async fn run(args: ConfigArgs, global: &Global) -> Result<()> {
     let path = contexts::path(global.config.as_deref())?;
     let contexts = Contexts::load(&path)?;
+
     match args.verb {
         Verb::View { raw } => print!("{}", yaml::to_text(&view(&contexts, raw)?)?),
         Verb::Kubeconfig(args) => kubeconfig::run(args, global).await?,

@@ -6,7 +6,10 @@ use super::{
 use crate::targets::{self, Scope, kind};
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::rpc::{self, write_request::Call};
+use sampan_api::{
+    rpc::{self, write_request::Call},
+    views::Node,
+};
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
@@ -106,8 +109,7 @@ pub async fn nodes(
 /// Marks a node as unschedulable or schedulable, and prints the result.
 pub async fn set(node: &Doc, cordoned: bool, dry_run: DryRun, session: &Session) -> Result<()> {
     let word = word(cordoned);
-    let is = node.at("/spec/unschedulable") == &Value::Bool(true);
-    if is == cordoned {
+    if Node::new(&node.value).spec().unschedulable() == cordoned {
         println!("{} already {word}", node.full_name());
         return Ok(());
     }

@@ -67,7 +67,8 @@ impl FileSpec {
 }
 
 pub async fn run(args: CpArgs, session: &Session) -> Result<ExitCode> {
-    let (from, to) = (args.source, args.destination);
+    let from = args.source;
+    let to = args.destination;
     let pod = match (&from.pod, &to.pod) {
         (Some(pod), None) | (None, Some(pod)) => pod,
         (Some(_), Some(_)) => bail!("one of src or dest must be a local file specification"),
@@ -116,6 +117,7 @@ impl Container<'_> {
     async fn upload(&self, from: &str, to: &str, no_preserve: bool) -> Result<End> {
         let unreadable = format!("cannot read {from}");
         let source = std::fs::canonicalize(from).context(unreadable.clone())?;
+
         let is_directory = (to.ends_with('/') && !source.is_dir()) || {
             let tested = self.exec(&["test", "-d", to], Streams::new(None, io::sink())).await;
             match tested {
@@ -126,6 +128,7 @@ impl Container<'_> {
                 Err(error) => return Err(error),
             }
         };
+
         let (directory, name) = if is_directory {
             (to.to_owned(), split(&from.replace(MAIN_SEPARATOR, "/")).1)
         } else {
@@ -135,11 +138,13 @@ impl Container<'_> {
         if no_preserve {
             command.extend(["--no-same-permissions", "--no-same-owner"]);
         }
+
         let (reader, writer) = io::pipe()?;
         let packed = spawn_blocking(move || pack(&source, &name, writer));
         let end = self
             .exec(&command, Streams::new(Some(Box::new(reader)), io::stderr()))
             .await?;
+
         match packed.await? {
             // The container's `tar` has ended first, and has said why.
             Err(error) if end != End::Exited(0) && error.kind() == io::ErrorKind::BrokenPipe => Ok(end),

@@ -36,12 +36,15 @@ pub async fn run(args: &DashboardArgs, global: &Global) -> Result<()> {
     } else {
         args.contexts.expand(global)?
     };
+
     let names: Vec<String> = contexts.iter().map(context_thread::name).collect();
-    let (port, names) = (args.port.unwrap_or(0), names.join("\", \""));
+    let port = args.port.unwrap_or(0);
+    let names = names.join("\", \"");
     let plural = if contexts.len() > 1 { "s" } else { "" };
     let server = Server::bind::<CommandLine>(port, contexts)
         .await
         .with_context(|| format!("cannot listen on 127.0.0.1:{port} (--port)"))?;
+
     println!("{}", server.url());
     terminal::flush();
     let rights = match &global.impersonation.as_user {
@@ -51,6 +54,7 @@ pub async fn run(args: &DashboardArgs, global: &Global) -> Result<()> {
     terminal::note(&format!(
         "Open this URL in a browser. It gives {rights} in the context{plural} \"{names}\" until Ctrl-C ends this command."
     ));
+
     // A browser may close a connection at any time.
     sampan_system::process::ignore_sigpipe();
     server.serve().await;

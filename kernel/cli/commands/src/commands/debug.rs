@@ -3,15 +3,18 @@ mod copy;
 mod profile;
 
 use super::{attach::NewContainerArgs, run};
-use crate::remote::pods;
+use crate::{
+    any_object::{SPEC, remove_field},
+    remote::pods,
+};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use profile::ProfileArgs;
-use sampan_api::rpc;
-use sampan_manifests::{
-    doc::{Doc, list},
-    manifest::Files,
+use sampan_api::{
+    rpc,
+    views::{Container, EphemeralContainer, Pod, PodSpec},
 };
+use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_output::terminal;
 use sampan_session::Session;
 use serde_json::{Value, json};
@@ -89,17 +92,21 @@ pub async fn run(args: DebugArgs, session: &Session) -> Result<ExitCode> {
 /// Adds an ephemeral container, and returns the pod and the container's name.
 async fn add_ephemeral(args: &DebugArgs, pod: &Doc, session: &Session) -> Result<(Doc, String)> {
     pods::check_active(pod, "add a container to")?;
+
     let name = args.container_name();
     let mut container = json!({"name": name});
     if let Some(target) = &args.target {
-        container["targetContainerName"] = json!(target);
+        container[EphemeralContainer::TARGET_CONTAINER_NAME] = json!(target);
         args.note(&format!("Targeting container \"{target}\"."));
     }
     args.profile.apply_in_pod(&mut container);
     args.configure(&mut container)?;
-    let operation = match list(&pod.value, "/spec/ephemeralContainers") {
-        [] => json!({"op": "add", "path": "/spec/ephemeralContainers", "value": [container]}),
-        _ => json!({"op": "add", "path": "/spec/ephemeralContainers/-", "value": container}),
+
+    let path = format!("/{SPEC}/{}", PodSpec::EPHEMERAL_CONTAINERS);
+    let operation = if Pod::new(&pod.value).spec().ephemeral_containers().is_empty() {
+        json!({"op": "add", "path": path, "value": [container]})
+    } else {
+        json!({"op": "add", "path": format!("{path}/-"), "value": container})
     };
     let request = rpc::PatchRequest {
         key: Some((&pod.key()).into()),
@@ -120,7 +127,8 @@ async fn create_on_node(args: &DebugArgs, node: &str, session: &Session) -> Resu
     let mut container = json!({"name": name});
     args.profile.apply_on_node(&mut spec, &mut container);
     args.configure(&mut container)?;
-    spec["containers"] = json!([container]);
+    spec[PodSpec::CONTAINERS] = json!([container]);
+
     let pod = format!("node-debugger-{node}-{}", suffix());
     args.note(&format!(
         "Creating debugging pod {pod} with container {name} on node {node}."
@@ -154,22 +162,21 @@ impl DebugArgs {
         self.new.apply(container)?;
         // A script on stdin runs to its end, and all its output is shown.
         if self.new.stdin && self.new.attaches() && !std::io::stdin().is_terminal() {
-            container["stdinOnce"] = true.into();
+            container[Container::STDIN_ONCE] = true.into();
         }
         if let Some(image) = &self.image {
-            container["image"] = json!(image);
+            container[Container::IMAGE] = json!(image);
         }
         if !self.command.is_empty() {
-            remove(container, "args");
-            container[if self.arguments_only { "args" } else { "command" }] = json!(self.command);
+            remove_field(container, Container::ARGS);
+            let field = if self.arguments_only {
+                Container::ARGS
+            } else {
+                Container::COMMAND
+            };
+            container[field] = json!(self.command);
         }
         self.profile.customize(container)
-    }
-}
-
-fn remove(value: &mut Value, field: &str) {
-    if let Some(fields) = value.as_object_mut() {
-        fields.remove(field);
     }
 }
 

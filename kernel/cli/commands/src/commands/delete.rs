@@ -95,6 +95,7 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
     if args.output.as_ref().is_some_and(|format| *format != Format::Name) {
         bail!("without --plan, the only output format is -o name");
     }
+
     let mut errors = ErrorTracker::default();
     let (docs, unknown) = select(args, session, &mut errors).await?;
     if args.force && args.dry_run == DryRun::None && docs.iter().any(|doc| doc.built_in_kind() == "Pod") {
@@ -103,6 +104,7 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
              The resource may continue to run on the cluster indefinitely.",
         );
     }
+
     let mut going = Vec::new();
     for doc in docs {
         if let Some(outcome) = errors.note(args.delete(&doc, grace, session).await).flatten() {
@@ -113,6 +115,7 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
         }
     }
     unknown.iter().for_each(|error| errors.fail(error));
+
     if args.wait && !args.force {
         let all = async {
             for doc in &going {
@@ -138,7 +141,9 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
 }
 
 pub async fn plan(args: &DeleteArgs, session: &Session) -> Result<ExitCode> {
-    let (grace, mut change, mut errors) = (args.grace()?, Change::default(), ErrorTracker::default());
+    let grace = args.grace()?;
+    let mut change = Change::default();
+    let mut errors = ErrorTracker::default();
     let (docs, unknown) = select(args, session, &mut errors).await?;
     for doc in &docs {
         change.write(&doc.identity(), Call::Delete(args.request(doc, grace)));
@@ -187,6 +192,7 @@ async fn objects(
     errors: &mut ErrorTracker,
 ) -> Result<Vec<Doc>> {
     scope.check()?;
+
     let mut docs = Vec::new();
     for (target, namespace) in targets {
         match &target.name {
@@ -224,7 +230,8 @@ impl DeleteArgs {
             }
             None => self.which.files.read()?,
         };
-        let (mut named, mut unknown) = (Vec::new(), Vec::new());
+        let mut named = Vec::new();
+        let mut unknown = Vec::new();
         for manifest in manifests {
             let doc = match manifest.doc() {
                 Ok(doc) => doc,

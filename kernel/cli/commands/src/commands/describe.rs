@@ -2,9 +2,12 @@
 use crate::targets::{self, Scope, TargetArgs};
 use anyhow::Result;
 use clap::Args;
-use sampan_api::{Key, rpc};
+use sampan_api::{
+    Key, rpc,
+    views::{Event, HTTPIngressPath, Ingress},
+};
 use sampan_kinds::namespace::LEASE_NAMESPACE;
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_manifests::doc::Doc;
 use sampan_output::{describe::Related, terminal};
 use sampan_printers::Moment;
 use sampan_session::{
@@ -36,6 +39,7 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
     args.which.check_names(args.all_namespaces, false)?;
     let scope = args.which.scope(args.all_namespaces);
     scope.check()?;
+
     let mut errors = ErrorTracker::default();
     let mut docs = Vec::new();
     let targets = args.which.targets(session)?;
@@ -60,6 +64,7 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
     if docs.is_empty() && !errors.failed() {
         terminal::note_no_resources(is_in_namespace.then_some(session.namespace.as_str()));
     }
+
     for (index, doc) in docs.iter().enumerate() {
         if index > 0 {
             println!("\n");
@@ -105,25 +110,43 @@ impl Reader<'_> {
 
 /// Returns the names of the Services behind an Ingress.
 fn backends(ingress: &Doc) -> BTreeSet<&str> {
-    let mut names = BTreeSet::from([ingress.text("/spec/defaultBackend/service/name")]);
-    for rule in list(&ingress.value, "/spec/rules") {
-        names.extend(
-            list(rule, "/http/paths")
-                .iter()
-                .map(|path| text(path, "/backend/service/name")),
-        );
-    }
+    let spec = Ingress::new(&ingress.value).spec();
+    let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
+    let backends = paths.map(HTTPIngressPath::backend).chain([spec.default_backend()]);
+
+    let mut names = BTreeSet::from_iter(backends.map(|backend| backend.service().name()));
     names.remove("");
     names
 }
 
 /// Gets the related objects of an object.
 pub async fn related(doc: &Doc, events: bool, session: &Session) -> Result<Related> {
+    let mut reader = Reader {
+        session,
+        forbidden: Vec::new(),
+    };
+    let mut related = related_by_kind(doc, &mut reader).await?;
+
+    if events {
+        let about = super::events::selection(doc.kind, doc.namespace(), doc.name());
+        let mut found = reader.list("events", about).await?;
+        // Excludes events of earlier objects with the same name. Programs on a node give its name as its UID.
+        found.retain(|event| ["", doc.uid(), doc.name()].contains(&Event::new(&event.value).involved_object().uid()));
+        related.events = (!reader.forbidden.contains(&"events")).then_some(found);
+    }
+
+    reader.forbidden.dedup();
+    related.forbidden = reader.forbidden;
+    Ok(related)
+}
+
+/// Gets the objects that the description of a kind shows, apart from events.
+async fn related_by_kind(doc: &Doc, reader: &mut Reader<'_>) -> Result<Related> {
     const SLICES: &str = "endpointslices.discovery.k8s.io";
-    let (mut related, forbidden) = (Related::default(), Vec::new());
-    let mut reader = Reader { session, forbidden };
     let all = || rpc::Selection::within("", doc.namespace());
     let owned = |other: &Doc| other.is_owned_by(doc);
+
+    let mut related = Related::default();
     match doc.built_in_kind() {
         "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
             related.pods = reader.list("pods", all()).await?;
@@ -168,14 +191,5 @@ pub async fn related(doc: &Doc, events: bool, session: &Session) -> Result<Relat
         }
         _ => {}
     }
-    if events {
-        let about = super::events::selection(doc.kind, doc.namespace(), doc.name());
-        let mut found = reader.list("events", about).await?;
-        // Excludes events of earlier objects with the same name. Programs on a node give its name as its UID.
-        found.retain(|event| ["", doc.uid(), doc.name()].contains(&event.text("/involvedObject/uid")));
-        related.events = (!reader.forbidden.contains(&"events")).then_some(found);
-    }
-    reader.forbidden.dedup();
-    related.forbidden = reader.forbidden;
     Ok(related)
 }

@@ -5,15 +5,16 @@ use super::{
     plan::{Change, PlanFlags},
     write_args::DryRun,
 };
-use crate::time_limit::within;
-use anyhow::{Context, Result, bail};
+use crate::{any_object::controller_of, time_limit::within};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use sampan_api::{
     Reason,
     pod_model::is_finished,
     rpc::{self, write_request::Call},
+    views::{Pod, Volume},
 };
-use sampan_manifests::doc::{Doc, list};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::age;
 use sampan_session::{
@@ -185,13 +186,18 @@ impl DrainArgs {
     fn sort(&self, pods: Vec<Doc>) -> Result<Sorted> {
         let mut sorted = Sorted::default();
         for pod in pods {
-            let path = pod.key().path();
-            let owner = pod.controller();
-            let finished = is_finished(pod.text("/status/phase"));
-            if !pod.at("/metadata/annotations/kubernetes.io~1config.mirror").is_null() {
+            let view = Pod::new(&pod.value);
+            if view
+                .metadata()
+                .annotations()
+                .contains_key("kubernetes.io/config.mirror")
+            {
                 continue;
             }
-            if owner.is_some_and(|owner| owner["kind"] == "DaemonSet") {
+
+            let path = pod.key().path();
+            let owner = controller_of(&pod.value);
+            if owner.is_some_and(|owner| owner.kind() == "DaemonSet") {
                 let list = if self.ignore_daemonsets {
                     &mut sorted.ignored
                 } else {
@@ -200,15 +206,23 @@ impl DrainArgs {
                 list.push(path);
                 continue;
             }
+
+            let finished = is_finished(view.status().phase());
             if owner.is_none() && !finished {
                 sorted.unmanaged.push(path.clone());
             }
-            let volumes = list(&pod.value, "/spec/volumes").iter();
-            if !finished && !self.delete_emptydir_data && volumes.into_iter().any(|v| v.get("emptyDir").is_some()) {
+            let is_empty_dir = |volume: Volume<'_>| volume.json().get(Volume::EMPTY_DIR.name).is_some();
+            if !finished && !self.delete_emptydir_data && view.spec().volumes().iter().any(is_empty_dir) {
                 sorted.with_data.push(path);
             }
             sorted.evict.push(pod);
         }
+
+        self.check_flags(&sorted)?;
+        Ok(sorted)
+    }
+
+    fn check_flags(&self, sorted: &Sorted) -> Result<()> {
         let mut reasons = Vec::new();
         if !sorted.daemons.is_empty() {
             reasons.push(format!(
@@ -228,11 +242,9 @@ impl DrainArgs {
                 sorted.unmanaged.join(", ")
             ));
         }
-        if reasons.is_empty() {
-            Ok(sorted)
-        } else {
-            bail!("{}", reasons.join("\n"))
-        }
+
+        ensure!(reasons.is_empty(), "{}", reasons.join("\n"));
+        Ok(())
     }
 }
 
@@ -245,6 +257,7 @@ async fn evict(pod: &Doc, args: &DrainArgs, session: &Session) -> Result<()> {
     if args.dry_run == DryRun::Client {
         return Ok(());
     }
+
     let is_dry_run = args.dry_run == DryRun::Server;
     loop {
         match session.delete(args.eviction(pod)).await {
@@ -265,6 +278,7 @@ async fn evict(pod: &Doc, args: &DrainArgs, session: &Session) -> Result<()> {
             }
             Err(error) => return Err(error),
         }
+
         if !is_dry_run && !args.is_quiet {
             println!("{} evicted", pod.full_name());
         }

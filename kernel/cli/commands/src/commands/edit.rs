@@ -1,7 +1,7 @@
 //! `edit`: opens objects in the user's editor. If the server rejects a change, the file is reopened with the errors as
 //! comments.
 use super::write_args::{Validate, WriteArgs};
-use crate::targets::TargetArgs;
+use crate::{any_object::kind_of, targets::TargetArgs};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_api::rpc;
@@ -61,6 +61,7 @@ async fn edit(docs: Vec<Doc>, validate: Validate, session: &Session) -> Result<(
             yaml::to_text(&json!({"apiVersion": "v1", "kind": "List", "items": items}))?
         }
     };
+
     let mut before = original.clone();
     let mut reasons = String::new();
     loop {
@@ -70,6 +71,7 @@ async fn edit(docs: Vec<Doc>, validate: Validate, session: &Session) -> Result<(
             .filter(|line| !line.starts_with('#'))
             .map(|line| format!("{line}\n"))
             .collect();
+
         if plain.trim().is_empty() {
             println!("Edit cancelled, saved file was empty.");
             return Ok(());
@@ -82,6 +84,7 @@ async fn edit(docs: Vec<Doc>, validate: Validate, session: &Session) -> Result<(
             let kept = keep(&plain)?;
             bail!("edit cancelled: no changes made after the error; a copy of your changes is in {kept}");
         }
+
         match replace(&docs, &text, validate, session).await {
             Ok(()) => return Ok(()),
             Err(error) => {
@@ -101,7 +104,7 @@ async fn replace(docs: &[Doc], text: &str, validate: Validate, session: &Session
     let text = lines.collect::<Vec<_>>().join("\n");
     for document in manifest::parse(&text).map_err(|error| anyhow::anyhow!("line {error}"))? {
         match document.value["items"].as_array() {
-            Some(items) if document.value["kind"] == "List" => edited.extend(items.iter().cloned()),
+            Some(items) if kind_of(&document.value) == "List" => edited.extend(items.iter().cloned()),
             _ => edited.push(document.value),
         }
     }

@@ -2,7 +2,7 @@
 use crate::targets;
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::rpc;
+use sampan_api::{rpc, views::Event};
 use sampan_kinds::event::{chronology, seen};
 use sampan_manifests::doc::Doc;
 use sampan_output::{
@@ -57,21 +57,11 @@ pub fn selection(doc_kind: &sampan_api::KindInfo, namespace: &str, name: &str) -
 
 pub async fn run(args: &EventsArgs, session: &Session) -> Result<()> {
     args.check()?;
-    let namespace = if args.all_namespaces {
-        ""
-    } else {
-        session.namespace.as_str()
-    };
-    let selection = match &args.about {
-        None => rpc::Selection::within("events", namespace),
-        Some(about) => match targets::parse(std::slice::from_ref(about))?.as_slice() {
-            [targets::Target { kind, name: Some(name) }] => selection(kind, namespace, name),
-            _ => bail!("cannot read \"{about}\": expected TYPE/NAME, as in deploy/web"),
-        },
-    };
+    let selection = args.selection(session)?;
     let listed = session.list(&selection).await?;
     let mut docs: Vec<Doc> = listed.objects.into_iter().filter(|doc| args.wants(doc)).collect();
     docs.sort_by_key(|event| chronology(&event.value));
+
     let format = args.output.clone().unwrap_or_default();
     let kind = targets::kind("events")?;
     let table_options = TableOptions {
@@ -89,6 +79,7 @@ pub async fn run(args: &EventsArgs, session: &Session) -> Result<()> {
         }
         return Ok(());
     }
+
     let mut lines = table::for_kind(kind, &table_options);
     let time = |doc: &Doc| Some(Value::from(chronology(&doc.value).0));
     let keys: Vec<_> = docs.iter().map(time).collect();
@@ -107,6 +98,7 @@ pub async fn run(args: &EventsArgs, session: &Session) -> Result<()> {
     if !args.watch {
         return Ok(());
     }
+
     merged::listed();
     let mut watcher = session.watch(selection, listed.revision);
     loop {
@@ -135,6 +127,22 @@ fn row(event: &Doc, table_options: &TableOptions, now: Moment, lines: &mut Table
 }
 
 impl EventsArgs {
+    fn selection(&self, session: &Session) -> Result<rpc::Selection> {
+        let namespace = if self.all_namespaces {
+            ""
+        } else {
+            session.namespace.as_str()
+        };
+        let Some(about) = &self.about else {
+            return Ok(rpc::Selection::within("events", namespace));
+        };
+
+        match targets::parse(std::slice::from_ref(about))?.as_slice() {
+            [targets::Target { kind, name: Some(name) }] => Ok(selection(kind, namespace, name)),
+            _ => bail!("cannot read \"{about}\": expected TYPE/NAME, as in deploy/web"),
+        }
+    }
+
     fn check(&self) -> Result<()> {
         let known = |kind: &String| {
             ["Normal", "Warning"]
@@ -148,7 +156,7 @@ impl EventsArgs {
     }
 
     fn wants(&self, event: &Doc) -> bool {
-        let kind = event.text("/type");
+        let kind = Event::new(&event.value).type_();
         self.types.is_empty() || self.types.iter().any(|wanted| wanted.eq_ignore_ascii_case(kind))
     }
 }

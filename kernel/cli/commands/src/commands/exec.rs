@@ -3,7 +3,8 @@ use super::attach::SessionArgs;
 use crate::remote::{self, End, Streams, pods};
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_manifests::{doc::text, manifest::Files};
+use sampan_api::views::Container;
+use sampan_manifests::manifest::Files;
 use sampan_output::terminal;
 use sampan_session::Session;
 use std::process::ExitCode;
@@ -44,7 +45,7 @@ pub async fn run(args: ExecArgs, session: &Session) -> Result<ExitCode> {
     pods::check_active(&pod, "exec into a container in")?;
     let container = pods::container(&pod, flags.container.as_deref(), flags.quiet)?;
     let streams = Streams::standard(flags.stdin, flags.tty, flags.quiet)?;
-    let end = remote::exec(&pod, text(container, "/name"), args.command, streams, session).await?;
+    let end = remote::exec(&pod, Container::new(container).name(), args.command, streams, session).await?;
     Ok(report(end))
 }
 

@@ -1,12 +1,10 @@
 //! `expose`: creates a Service for the pods of a deployment, a replica set, a pod or another Service.
 use super::{create, write_args::WriteArgs};
-use crate::targets;
+use crate::{any_object::metadata_of, targets};
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_manifests::{
-    doc::{Doc, list},
-    manifest::Files,
-};
+use sampan_api::views::{Container, Deployment, ObjectMeta, Pod, PodSpec, Service, ServicePort, ServiceSpec};
+use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_session::Session;
 use serde_json::{Map, Value, json};
 
@@ -87,6 +85,7 @@ fn service(exposed: &Doc, flags: &ServiceFlags) -> Result<Value> {
             exposed.full_name()
         );
     }
+
     let selector = match &flags.selector {
         Some(labels) => targets::pairs(labels)?,
         None => selector(exposed)?,
@@ -94,24 +93,26 @@ fn service(exposed: &Doc, flags: &ServiceFlags) -> Result<Value> {
     let mut spec = json!({"selector": selector});
     let ports = ports(exposed, flags)?;
     if !ports.is_empty() {
-        spec["ports"] = ports.into();
+        spec[ServiceSpec::PORTS] = ports.into();
     }
+
     if flags.load_balancer_ip.is_some() && flags.kind.as_deref() != Some("LoadBalancer") {
         bail!("--load-balancer-ip needs --type=LoadBalancer");
     }
     for (field, value) in [
-        ("type", flags.kind.as_ref()),
-        ("clusterIP", flags.cluster_ip.as_ref()),
-        ("sessionAffinity", flags.session_affinity.as_ref()),
-        ("loadBalancerIP", flags.load_balancer_ip.as_ref()),
+        (ServiceSpec::TYPE.name, flags.kind.as_ref()),
+        (ServiceSpec::CLUSTER_IP.name, flags.cluster_ip.as_ref()),
+        (ServiceSpec::SESSION_AFFINITY.name, flags.session_affinity.as_ref()),
+        (ServiceSpec::LOAD_BALANCER_IP.name, flags.load_balancer_ip.as_ref()),
     ] {
         if let Some(value) = value {
             spec[field] = value.clone().into();
         }
     }
     if let Some(address) = &flags.external_ip {
-        spec["externalIPs"] = json!([address]);
+        spec[ServiceSpec::EXTERNAL_IPS] = json!([address]);
     }
+
     let name: String = match &flags.name {
         Some(name) => name.clone(),
         None => exposed.name().chars().take(MAX_NAME).collect(),
@@ -119,26 +120,29 @@ fn service(exposed: &Doc, flags: &ServiceFlags) -> Result<Value> {
     let mut metadata = json!({"name": name});
     let labels = match &flags.labels {
         Some(labels) => targets::pairs(labels)?.into(),
-        None => exposed.at("/metadata/labels").clone(),
+        None => metadata_of(&exposed.value).labels().json().clone(),
     };
     if !labels.is_null() {
-        metadata["labels"] = labels;
+        metadata[ObjectMeta::LABELS] = labels;
     }
+
     Ok(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}))
 }
 
 /// Returns the labels by which an object selects its pods.
 fn selector(exposed: &Doc) -> Result<Map<String, Value>> {
     let name = exposed.full_name();
+    let of_workload = Deployment::new(&exposed.value).spec().selector();
     let labels = match exposed.built_in_kind() {
-        "Pod" => exposed.at("/metadata/labels"),
-        "Service" | "ReplicationController" => exposed.at("/spec/selector"),
-        _ if !list(&exposed.value, "/spec/selector/matchExpressions").is_empty() => {
+        "Pod" => metadata_of(&exposed.value).labels(),
+        "Service" | "ReplicationController" => Service::new(&exposed.value).spec().selector(),
+        _ if !of_workload.match_expressions().is_empty() => {
             bail!("{name} selects its pods with matchExpressions, which services do not have: specify --selector")
         }
-        _ => exposed.at("/spec/selector/matchLabels"),
+        _ => of_workload.match_labels(),
     };
-    match labels.as_object().filter(|labels| !labels.is_empty()) {
+
+    match labels.json().as_object().filter(|labels| !labels.is_empty()) {
         Some(labels) => Ok(labels.clone()),
         None => bail!("{name} has no labels that a service can select: specify --selector"),
     }
@@ -160,6 +164,7 @@ fn ports(exposed: &Doc, flags: &ServiceFlags) -> Result<Vec<Value>> {
     if wanted.is_empty() && flags.cluster_ip.as_deref() != Some("None") {
         bail!("{} declares no port: specify --port", exposed.full_name());
     }
+
     let port = |(at, (port, protocol)): (usize, &(u64, &str))| {
         let target = match &flags.target_port {
             None => json!(port),
@@ -169,7 +174,7 @@ fn ports(exposed: &Doc, flags: &ServiceFlags) -> Result<Vec<Value>> {
         let mut value = json!({"port": port, "protocol": protocol, "targetPort": target});
         // Ports need names as soon as there are several.
         if wanted.len() > 1 {
-            value["name"] = format!("port-{}", at + 1).into();
+            value[ServicePort::NAME] = format!("port-{}", at + 1).into();
         }
         value
     };
@@ -177,22 +182,24 @@ fn ports(exposed: &Doc, flags: &ServiceFlags) -> Result<Vec<Value>> {
 }
 
 /// Returns the ports of a Service or of an object's containers, each with its protocol.
-fn declared_ports(exposed: &Doc) -> Vec<(u64, &str)> {
-    let ports = |at: &str| list(&exposed.value, at).iter();
-    let of_containers = |at: &str| {
-        let containers = ports(at);
-        let ports = containers.flat_map(|container| list(container, "/ports"));
-        ports.collect::<Vec<_>>()
+fn declared_ports<'a>(exposed: &'a Doc) -> Vec<(u64, &'a str)> {
+    let of_containers = |pod: PodSpec<'a>| {
+        let ports = pod.containers().iter().flat_map(Container::ports);
+        Vec::from_iter(ports.map(|port| (port.container_port(), port.protocol())))
     };
-    let (ports, number) = match exposed.built_in_kind() {
-        "Service" => (ports("/spec/ports").collect(), "port"),
-        "Pod" => (of_containers("/spec/containers"), "containerPort"),
-        _ => (of_containers("/spec/template/spec/containers"), "containerPort"),
+    let ports = match exposed.built_in_kind() {
+        "Service" => {
+            let ports = Service::new(&exposed.value).spec().ports().iter();
+            ports.map(|port| (port.port(), port.protocol())).collect()
+        }
+        "Pod" => of_containers(Pod::new(&exposed.value).spec()),
+        _ => of_containers(Deployment::new(&exposed.value).spec().template().spec()),
     };
-    let ports = ports.into_iter();
-    let known = ports.filter_map(|port| Some((port[number].as_u64()?, port["protocol"].as_str())));
-    known
-        .map(|(number, protocol)| (number, protocol.unwrap_or("TCP")))
+
+    // A manifest may have a port without a number.
+    let numbered = ports.into_iter().filter(|(number, _)| *number > 0);
+    numbered
+        .map(|(number, protocol)| (number.unsigned_abs(), protocol))
         .collect()
 }
 

@@ -1,13 +1,18 @@
 //! `federation`: registers other clusters with the current one, removes them, and shows their state.
 use super::{config::api_address, image::load_component};
 use crate::{
+    any_object::{METADATA, api_version_of},
     embedded_controller::EmbeddedController,
     federation::{Hub, Registration, outdated_workers, status},
     kube_api::{Client, Endpoint, read_kubeconfig},
 };
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
-use sampan_api::{Key, rpc::RemovePluginRequest};
+use sampan_api::{
+    Key,
+    rpc::RemovePluginRequest,
+    views::{ObjectMeta, Plugin},
+};
 use sampan_manifests::doc::{Doc, list, text};
 use sampan_output::{progress, terminal};
 use sampan_printers::age;
@@ -168,13 +173,16 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     if global.namespace.is_some() {
         terminal::warn("--namespace does not limit a member: --namespaces does");
     }
+
     let member = if let Some(file) = &args.kubeconfig {
         Client::new(read_kubeconfig(file, Some(&args.member))?, global.request_timeout)?
     } else {
         let mut of_member = global.clone();
-        (of_member.context, of_member.server) = (Some(args.member), None);
+        of_member.context = Some(args.member);
+        of_member.server = None;
         client(&of_member).await?
     };
+
     let settings = Registration {
         name: name.clone(),
         labels: args.label,
@@ -185,6 +193,7 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
         namespaces: args.namespaces.or(args.all_namespaces.then(Vec::new)),
     };
     let cluster = hub.prepare(&member, settings).await?;
+
     let is_first = hub.add_kinds().await?;
     let session = global.session()?;
     let spinner = progress::spinner("loading the controller");
@@ -194,9 +203,11 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
         hub.remove_kinds().await;
     }
     loaded.context("cannot load the controller")?;
+
     let image = sampan_oci::artifact::builtin_name(sampan_addons::WORKER_IMAGE);
     let loaded = load_component(&image, sampan_addons::FEDERATION_WORKER, &session).await;
     loaded.context("cannot load the worker's image")?;
+
     hub.join(&member, &cluster, &image, args.timeout).await?;
     println!("managedcluster.federation.sampan/{name} joined");
     Ok(())
@@ -205,8 +216,9 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
 /// Names the parts that an upgrade of the binary has left at their version. Not every user may read them.
 async fn warn_of_versions(hub: &Client, session: &Session) {
     let plugins = CONTROLLER.plugins_of_slot(session).await.unwrap_or_default();
-    let is_outdated =
-        |one: &Doc| one.name() == PLUGIN && one.text("/spec/mode") == "Active" && !CONTROLLER.is_current(one);
+    let is_outdated = |one: &Doc| {
+        one.name() == PLUGIN && Plugin::new(&one.value).spec().mode() == "Active" && !CONTROLLER.is_current(one)
+    };
     let controller = plugins.iter().any(is_outdated).then(|| "the controller".to_owned());
     let image = sampan_oci::artifact::builtin_name(sampan_addons::WORKER_IMAGE);
     let workers = outdated_workers(hub, &image).await.unwrap_or_default();
@@ -221,13 +233,13 @@ async fn warn_of_versions(hub: &Client, session: &Session) {
 
 /// Returns true for a PropagationPolicy whose status is about earlier versions of its objects. The controller writes it again.
 pub async fn is_behind_its_objects(policy: &Doc, session: &Session) -> bool {
-    if policy.text("/apiVersion") != crate::federation::API_VERSION {
+    if api_version_of(&policy.value) != crate::federation::API_VERSION {
         return false;
     }
     for observed in list(&policy.value, "/status/observedObjects") {
         let key = Key::new(text(observed, "/resource"), policy.namespace(), text(observed, "/name"));
         match session.get(&key).await {
-            Ok(object) if *object.at("/metadata/generation") != observed["generation"] => return true,
+            Ok(object) if object.value[METADATA][ObjectMeta::GENERATION] != observed["generation"] => return true,
             Err(error) if is_not_found(&error) => return true,
             // The user need not have the right to read them.
             _ => {}

@@ -82,9 +82,11 @@ pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
     {
         return super::peers::run(&args.output.clone().unwrap_or_default(), args.no_headers, session).await;
     }
+
     let mut scope = args.which.scope(args.all_namespaces);
     scope.fields = args.field_selector.clone().unwrap_or_default();
     scope.check()?;
+
     let targets = args.which.targets(session)?;
     if args.all_namespaces
         && args.which.files.filename.is_empty()
@@ -92,9 +94,11 @@ pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
     {
         bail!("a resource cannot be retrieved by name across all namespaces: use -n NAMESPACE instead of -A");
     }
+
     if args.watch || args.watch_only {
         return watch(args, scope, &targets, session).await;
     }
+
     let mut errors = ErrorTracker::default();
     let mut groups: Vec<(&'static KindInfo, Vec<Doc>)> = Vec::new();
     for (target, namespace) in &targets {
@@ -119,6 +123,7 @@ pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
             _ => groups.push((target.kind, found)),
         }
     }
+
     if let Some(path) = &args.sort_by {
         groups.iter_mut().for_each(|(_, docs)| sort(docs, path));
     }
@@ -126,6 +131,7 @@ pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
     if errors.failed() && groups.iter().all(|(_, docs)| docs.is_empty()) {
         return errors.finish();
     }
+
     let single = matches!(targets.as_slice(), [(Target { name: Some(_), .. }, _)]);
     show(args, &groups, single, session).await?;
     errors.finish()
@@ -146,6 +152,7 @@ async fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: 
         }
         return Ok(());
     }
+
     let mut first = true;
     for (kind, docs) in groups.iter().filter(|(_, docs)| !docs.is_empty()) {
         if !std::mem::take(&mut first) && !merged::is_active() {
@@ -158,6 +165,7 @@ async fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: 
         let mut table = listing(kind, docs, &table_options, Moment::now());
         merged::table(&mut table, !args.no_headers, args.sort_keys(docs));
     }
+
     if first && !single {
         let namespaced = groups.iter().any(|(kind, _)| kind.namespaced);
         terminal::note_no_resources((namespaced && !args.all_namespaces).then_some(session.namespace.as_str()));
@@ -250,6 +258,7 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
     if args.sort_by.is_some() && args.watch_only {
         bail!("--sort-by and --watch-only cannot be used together");
     }
+
     let mut session = session.clone();
     if let Some(name) = &target.name {
         session.namespace.clone_from(namespace);
@@ -260,6 +269,7 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
         let comma = if scope.fields.is_empty() { "" } else { "," };
         scope.fields = format!("{}{comma}metadata.name={name}", scope.fields);
     }
+
     let selection = scope.selection(target.kind, &session);
     let revision = if args.watch_only {
         merged::listed();
@@ -267,6 +277,7 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
     } else {
         0
     };
+
     let format = args.output.clone().unwrap_or_default();
     let table_options = args.table_options(&format, false, target.kind);
     let mut lines = Lines {
@@ -275,6 +286,7 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
         format,
         table_options,
     };
+
     let mut watcher = session.watch(selection, revision);
     let mut gathered: Option<Vec<Doc>> = (!args.watch_only).then(Vec::new);
     loop {

@@ -47,6 +47,7 @@ pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
         Some(name) => Key::new(sampan_api::plugin::RESOURCE, "", name),
         None => key(&args.args, &session.namespace)?,
     };
+
     let about = args.plugin.clone().map_or(About::Key((&subject).into()), About::Plugin);
     let mut history = read(about, args.limit, session).await?;
     // Without its definition, nothing tells whether a kind had namespaces.
@@ -54,6 +55,7 @@ pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
         let key = Key::new(&subject.resource, "", &subject.name);
         history = read(About::Key((&key).into()), args.limit, session).await?;
     }
+
     let name = short(&(&subject).into(), "");
     if history.records.is_empty() {
         let exists = session.find(&subject).await.map_or(true, |found| found.is_some());
@@ -63,6 +65,7 @@ pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
             notes(&history).join(" ")
         );
     }
+
     match args.output.filter(|format| !format.is_table()) {
         Some(format) => print!("{}", format.value(&value(&history))?),
         None if history.records.is_empty() => {
@@ -71,6 +74,7 @@ pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
         }
         None => print!("{}", table(&history, args.plugin.is_some(), &session.namespace)),
     }
+
     if history.has_more {
         terminal::note("There are older changes: raise --limit to see them.");
     }
@@ -153,6 +157,7 @@ fn table(history: &HistoryResponse, names_objects: bool, namespace: &str) -> Str
     let headers = ["TIME", "OBJECT", "ACTION", "BY", "CHANGES"];
     let is_shown = |column: usize| names_objects || column != 1;
     let mut table = Table::new((0..headers.len()).filter(|at| is_shown(*at)).map(|at| headers[at]));
+
     for record in &history.records {
         let or_none = |text: &str| if text.is_empty() { "<none>" } else { text }.to_owned();
         let change = |change: &rpc::FieldChange| {
@@ -165,6 +170,7 @@ fn table(history: &HistoryResponse, names_objects: bool, namespace: &str) -> Str
         };
         let mut changes: Vec<String> = record.changes.iter().map(change).collect();
         changes.extend((record.omitted > 0).then(|| format!("and {} more fields", record.omitted)));
+
         let mut cells = [
             Timestamp::from_millis(record.time_ms).to_string(),
             short(&record.key.clone().unwrap_or_default(), namespace),
@@ -172,6 +178,7 @@ fn table(history: &HistoryResponse, names_objects: bool, namespace: &str) -> Str
             author(record, namespace),
             String::new(),
         ];
+
         changes.resize(changes.len().max(1), String::new());
         for change in changes {
             cells[4] = change;

@@ -77,11 +77,13 @@ pub async fn run(args: &ImportArgs, global: &Global) -> Result<ExitCode> {
         bail!("unsupported output format: use wide, json or yaml");
     }
     args.output_dir.as_deref().map_or(Ok(()), import::check_folder)?;
+
     let destination = if args.apply {
         Some(Destination::open(global.session()?).await?)
     } else {
         None
     };
+
     let (objects, skipped) = read(args, global).await?;
     let options = Options {
         skipped,
@@ -93,6 +95,7 @@ pub async fn run(args: &ImportArgs, global: &Global) -> Result<ExitCode> {
     if let Some(directory) = &args.output_dir {
         import::write_folder(&mut plan, directory)?;
     }
+
     let copied = match &destination {
         Some(destination) => {
             destination
@@ -101,6 +104,7 @@ pub async fn run(args: &ImportArgs, global: &Global) -> Result<ExitCode> {
         }
         None => Ok(()),
     };
+
     if copied.is_ok() || plan.is_applied {
         print(&plan, &format)?;
     }

@@ -1,10 +1,11 @@
 //! `label` and `annotate`.
 use super::write_args::WriteArgs;
-use crate::targets::TargetArgs;
+use crate::{any_object::METADATA, targets::TargetArgs};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use sampan_api::views::ObjectMeta;
 use sampan_manifests::{
-    doc::{Doc, entries, plain},
+    doc::{Doc, plain},
     manifest::Files,
 };
 use sampan_output::terminal;
@@ -55,12 +56,12 @@ pub struct MetadataMap {
 }
 
 pub static LABELS: MetadataMap = MetadataMap {
-    field: "labels",
+    field: ObjectMeta::LABELS.name,
     done: "labeled",
     undone: "unlabeled",
 };
 pub static ANNOTATIONS: MetadataMap = MetadataMap {
-    field: "annotations",
+    field: ObjectMeta::ANNOTATIONS.name,
     done: "annotated",
     undone: "annotated",
 };
@@ -79,6 +80,7 @@ pub async fn run(args: LabelArgs, map: &MetadataMap, session: &Session) -> Resul
         selector: args.selector.clone(),
     };
     which.check_names(args.all_namespaces, args.all)?;
+
     let mut errors = ErrorTracker::default();
     let scope = which.scope(args.all_namespaces);
     for doc in which
@@ -87,8 +89,7 @@ pub async fn run(args: LabelArgs, map: &MetadataMap, session: &Session) -> Resul
     {
         if args.list {
             println!("Listing {} for {}:", map.field, doc.full_name());
-            let pointer = format!("/metadata/{}", map.field);
-            for (key, value) in entries(&doc.value, &pointer) {
+            for (key, value) in doc.value[METADATA][map.field].as_object().into_iter().flatten() {
                 println!(" {key}={}", terminal::printable(&plain(value)));
             }
             continue;
@@ -101,7 +102,7 @@ pub async fn run(args: LabelArgs, map: &MetadataMap, session: &Session) -> Resul
 }
 
 async fn change(args: &LabelArgs, map: &MetadataMap, doc: &Doc, changes: &Changes, session: &Session) -> Result<()> {
-    let before = doc.at(&format!("/metadata/{}", map.field));
+    let before = &doc.value[METADATA][map.field];
     let (patch, done) = difference(before, changes, args.overwrite, map)?;
     if patch.is_empty() {
         return args.write_flags.print_result(doc, &format!("not {}", map.done));

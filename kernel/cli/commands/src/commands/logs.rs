@@ -12,8 +12,11 @@ use clap::Args;
 use futures::future::join_all;
 use jiff::Timestamp;
 use lines::LogWriter;
-use sampan_api::rpc;
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_api::{
+    rpc,
+    views::{Container, ContainerStatus, EphemeralContainer, Pod},
+};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::age;
 use sampan_session::{ContextSelection, Session, failure::ErrorTracker};
@@ -132,6 +135,7 @@ pub async fn run(args: &LogsArgs, session: &Session) -> Result<()> {
     if pods.is_empty() {
         terminal::note_no_resources((!args.all_namespaces).then_some(session.namespace.as_str()));
     }
+
     let mut sources = Vec::new();
     for pod in &pods {
         let mut names = containers(args, pod, false)?;
@@ -142,6 +146,7 @@ pub async fn run(args: &LogsArgs, session: &Session) -> Result<()> {
     if args.follow {
         args.check_concurrency(sources.len())?;
     }
+
     let prefix = args.prefix || args.is_search() || (args.all_pods && sources.len() > 1);
     let mut errors = ErrorTracker::default();
     if args.follow && sources.len() > 1 {
@@ -150,6 +155,7 @@ pub async fn run(args: &LogsArgs, session: &Session) -> Result<()> {
         }
         return if args.ignore_errors { Ok(()) } else { errors.finish() };
     }
+
     for source in &sources {
         match read(args, source, prefix, session).await {
             Err(error) if args.is_search() || (sources.len() > 1 && args.ignore_errors) => errors.fail(&error),
@@ -183,21 +189,28 @@ async fn named_pods(args: &LogsArgs, session: &Session) -> Result<Vec<Doc>> {
 /// Returns the containers of a pod whose logs are requested. `quiet` leaves out the note on a default container.
 fn containers(args: &LogsArgs, pod: &Doc, quiet: bool) -> Result<Vec<String>> {
     if args.all_containers || args.is_search() {
-        let lists = ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"];
-        let all = lists.iter().flat_map(|field| list(&pod.value, field));
-        let names = all.map(|container| text(container, "/name").to_owned());
+        let spec = Pod::new(&pod.value).spec();
+        let lasting = spec
+            .init_containers()
+            .iter()
+            .chain(spec.containers())
+            .map(Container::name);
+        let ephemeral = spec.ephemeral_containers().iter().map(EphemeralContainer::name);
+        let names = lasting.chain(ephemeral).map(str::to_owned);
         let is_wanted = |name: &String| args.container.as_ref().is_none_or(|wanted| wanted == name);
         return Ok(names.filter(is_wanted).collect());
     }
+
     let wanted = args.container.as_ref().or(args.args.get(1));
     let container = remote::pods::container(pod, wanted.map(String::as_str), quiet)?;
-    Ok(vec![text(container, "/name").to_owned()])
+    Ok(vec![Container::new(container).name().to_owned()])
 }
 
 /// Returns whether a container has started, or with `previous` whether it has restarted.
 fn has_log(pod: &Doc, container: &str, previous: bool) -> bool {
-    let status = remote::pods::status(pod, container);
-    !follow::runs(status).is_empty() && (!previous || status["restartCount"] != 0)
+    let status = ContainerStatus::new(remote::pods::status(pod, container));
+    let is_first_run = status.has(ContainerStatus::RESTART_COUNT) && status.restart_count() == 0;
+    !follow::runs(status).is_empty() && !(previous && is_first_run)
 }
 
 async fn read(args: &LogsArgs, source: &Source, prefix: bool, session: &Session) -> Result<()> {

@@ -57,6 +57,7 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
         Kind::Merge => rpc::PatchType::Merge,
         Kind::Json => rpc::PatchType::Json,
     };
+
     let mut errors = ErrorTracker::default();
     for doc in args.objects(session, &mut errors).await? {
         let request = rpc::PatchRequest {
@@ -74,6 +75,7 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
             continue;
         };
         written.warn();
+
         let word = if written.outcome == Outcome::Unchanged {
             "patched (no change)"
         } else {

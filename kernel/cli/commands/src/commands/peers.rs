@@ -58,6 +58,7 @@ fn row(peer: &Peer, wide: bool) -> Vec<String> {
     } else {
         status
     };
+
     let dropped: u64 = peer.drops.iter().map(|drops| drops.packets).sum();
     let mut row = vec![
         peer.node.clone(),

@@ -3,12 +3,14 @@ use crate::{owner_pods, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures::StreamExt;
-use sampan_api::rpc::PortForwardRequest;
-use sampan_manifests::doc::{Doc, list};
+use sampan_api::{
+    rpc::PortForwardRequest,
+    views::{Container, ContainerPort, IntOrString, Pod, ServicePort},
+};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::Session;
 use sampan_system::process::NO_ADDRESS_FAMILY;
-use serde_json::Value;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     str::FromStr,
@@ -90,6 +92,7 @@ pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
         namespace: pod.namespace().to_owned(),
         pod: pod.name().to_owned(),
     });
+
     let places = args.address.iter().map(|text| addresses(text));
     let places = places.collect::<Result<Vec<_>>>()?;
     let mut listeners = Vec::new();
@@ -106,6 +109,7 @@ pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
             }
         }
     }
+
     futures::future::try_join_all(listeners).await?;
     Ok(())
 }
@@ -123,7 +127,8 @@ fn addresses(text: &str) -> Result<Vec<IpAddr>> {
 
 /// Listens on the same port of all addresses.
 async fn listen(place: &[IpAddr], mut port: u16) -> Result<Vec<TcpListener>> {
-    let (mut listeners, mut failures) = (Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut failures = Vec::new();
     for address in place {
         let at = SocketAddr::new(*address, port);
         let bound = TcpListener::bind(at).await.and_then(|listener| {
@@ -152,34 +157,29 @@ async fn listen(place: &[IpAddr], mut port: u16) -> Result<Vec<TcpListener>> {
 
 /// Returns the number of the pod's port; for a port of a Service, that of its target port.
 fn remote(named: &Doc, pod: &Doc, wanted: &str) -> Result<u16> {
-    let number = |value: &Value| value.as_u64().and_then(|number| u16::try_from(number).ok());
     let mut wanted = wanted.to_owned();
     if named.kind.kind == "Service" {
-        let port = owner_pods::service_port(named, &wanted)?;
-        match &port["targetPort"] {
-            Value::String(name) => wanted.clone_from(name),
-            target => wanted = number(target).or(number(&port["port"])).unwrap_or_default().to_string(),
-        }
+        let port = ServicePort::new(owner_pods::service_port(named, &wanted)?);
+        wanted = port.target_port().unwrap_or(IntOrString::Int(port.port())).to_string();
     }
     if let Ok(number) = wanted.parse::<u16>()
         && number > 0
     {
         return Ok(number);
     }
-    let containers = list(&pod.value, "/spec/containers");
-    let ports: Vec<Value> = containers
-        .iter()
-        .flat_map(|container| list(container, "/ports").to_vec())
-        .collect();
-    let found = ports.iter().find(|port| port["name"] == *wanted);
-    match found.and_then(|port| number(&port["containerPort"])) {
-        Some(number) => Ok(number),
-        None => bail!(
-            "pod {} has no port {wanted}: it has {}",
-            pod.name(),
-            owner_pods::format_ports(&ports, "containerPort")
-        ),
+
+    let containers = Pod::new(&pod.value).spec().containers();
+    let ports = containers.iter().flat_map(Container::ports);
+    let found = ports
+        .clone()
+        .find(|port| port.has(ContainerPort::NAME) && port.name() == wanted);
+    if let Some(number) = found.and_then(|port| u16::try_from(port.container_port()).ok()) {
+        return Ok(number);
     }
+
+    let ports = Vec::from_iter(ports.map(|port| port.json().clone()));
+    let has = owner_pods::format_ports(&ports, ContainerPort::CONTAINER_PORT.name);
+    bail!("pod {} has no port {wanted}: it has {has}", pod.name())
 }
 
 async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Result<()> {

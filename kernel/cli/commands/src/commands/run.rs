@@ -5,13 +5,17 @@ use super::{
     write_args::{DryRun, WriteArgs},
 };
 use crate::{
+    any_object::kind_of,
     remote::{End, Interrupts, pods},
     targets,
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use sampan_api::rpc::{self, PatchType};
-use sampan_manifests::doc::{Doc, text};
+use sampan_api::{
+    rpc::{self, PatchType},
+    views::{Container, ObjectMeta, Pod},
+};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_patch::Patch;
 use sampan_printers::age;
@@ -84,7 +88,8 @@ pub struct RunArgs {
 }
 
 pub async fn run(args: RunArgs, global: &Global) -> Result<ExitCode> {
-    let (write_flags, attaches) = (&args.write_flags, args.container.attaches());
+    let write_flags = &args.write_flags;
+    let attaches = args.container.attaches();
     if args.rm && !attaches {
         bail!("--rm should only be used for attached containers");
     }
@@ -151,16 +156,15 @@ fn closed_pipe_as_signal(error: anyhow::Error) -> Result<End> {
 
 /// Attaches to the pod, and says why its container has failed, if it has.
 async fn attach(args: &RunArgs, pod: &Doc, session: &Session) -> Result<End> {
-    let (name, timeout) = (
-        text(pods::container(pod, None, true)?, "/name"),
-        args.pod_running_timeout,
-    );
+    let name = Container::new(pods::container(pod, None, true)?).name();
+    let timeout = args.pod_running_timeout;
     let end = args.container.attach(pod, name, timeout, session).await?;
     if matches!(end, End::Exited(1..))
         && let Ok(pod) = pods::wait(pod, timeout, session, |pod| last_end(pod, name).is_some()).await
         && let Some(state) = last_end(&pod, name)
     {
-        let (reason, message) = (text(state, "/reason"), text(state, "/message"));
+        let reason = state.reason();
+        let message = state.message();
         let line = format!(
             "pod {}/{} terminated ({reason})\n{message}",
             pod.namespace(),
@@ -206,8 +210,9 @@ impl RunArgs {
             json!({"containers": [self.container()?], "dnsPolicy": "ClusterFirst", "restartPolicy": self.restart});
         let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
         for (key, value) in &self.annotations {
-            pod["metadata"]["annotations"][key] = json!(value);
+            pod[Pod::METADATA][ObjectMeta::ANNOTATIONS][key] = json!(value);
         }
+
         let mut manifests = vec![self.overridden(pod)?];
         if self.expose {
             let spec = json!({"selector": labels, "ports": [{"port": self.port, "targetPort": self.port}]});
@@ -220,16 +225,21 @@ impl RunArgs {
         let mut container = json!({"name": self.name, "image": self.image});
         self.container.apply(&mut container)?;
         if self.container.stdin && !self.leave_stdin_open {
-            container["stdinOnce"] = true.into();
+            container[Container::STDIN_ONCE] = true.into();
         }
         if !self.args.is_empty() {
-            container[if self.command { "command" } else { "args" }] = json!(self.args);
+            let field = if self.command {
+                Container::COMMAND
+            } else {
+                Container::ARGS
+            };
+            container[field] = json!(self.args);
         }
         if let Some(port) = self.port {
-            container["ports"] = json!([{"containerPort": port}]);
+            container[Container::PORTS] = json!([{"containerPort": port}]);
         }
         if self.privileged {
-            container["securityContext"] = json!({"privileged": true});
+            container[Container::SECURITY_CONTEXT] = json!({"privileged": true});
         }
         Ok(container)
     }
@@ -244,7 +254,7 @@ impl RunArgs {
         let kind = targets::kind("pods")?;
         let patched = Patch::read(of, patch.as_bytes()).and_then(|patch| patch.apply(kind, pod));
         let pod = patched.map_err(|error| anyhow!("--overrides: {}", error.message))?;
-        if pod["kind"] != "Pod" || !pod["metadata"].is_object() {
+        if kind_of(&pod) != "Pod" || !pod[Pod::METADATA].is_object() {
             bail!("--overrides: the result is not a pod");
         }
         Ok(pod)

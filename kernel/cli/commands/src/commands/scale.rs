@@ -3,10 +3,13 @@ use super::{
     plan::{self, Change},
     write_args::{DryRun, WriteArgs},
 };
-use crate::targets::TargetArgs;
+use crate::{any_object::SPEC, targets::TargetArgs};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use sampan_api::rpc::{self, write_request::Call};
+use sampan_api::{
+    rpc::{self, write_request::Call},
+    views::{Deployment, DeploymentSpec},
+};
 use sampan_manifests::doc::Doc;
 use sampan_session::{
     Session,
@@ -41,6 +44,11 @@ pub struct ScaleArgs {
     write_flags: WriteArgs,
 }
 
+/// Returns the replicas of a built-in workload. All have them where a Deployment has.
+fn replicas(workload: &Doc) -> i64 {
+    Deployment::new(&workload.value).spec().replicas()
+}
+
 /// Fails if `--current-replicas` names another number.
 fn check_current(args: &ScaleArgs, doc: &Doc, now: i64) -> Result<()> {
     match args.current_replicas {
@@ -67,7 +75,7 @@ async fn planned_patch(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result
     let mut patch = patch_of_subresource(args, doc);
     match write_subresource(args, doc, session).await {
         Err(error) if !doc.built_in_kind().is_empty() && is_forbidden(&error) => {
-            check_current(args, doc, doc.at("/spec/replicas").as_i64().unwrap_or(1))?;
+            check_current(args, doc, replicas(doc))?;
             patch.subresource.clear();
         }
         tried => tried?,
@@ -77,8 +85,8 @@ async fn planned_patch(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result
 
 /// Scales through the subresource, with the verbs of kubectl: a role may allow scaling and no other change.
 async fn write_subresource(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result<()> {
-    let (key, subresource) = (Some(rpc::Key::from(&doc.key())), "scale".to_owned());
-    let (is_sent, dry_run) = (!args.write_flags.on_client(), args.write_flags.on_server());
+    let is_sent = !args.write_flags.on_client();
+    let dry_run = args.write_flags.on_server();
     let mut patch = rpc::PatchRequest {
         dry_run,
         ..patch_of_subresource(args, doc)
@@ -92,6 +100,9 @@ async fn write_subresource(args: &ScaleArgs, doc: &Doc, session: &Session) -> Re
         }
         return Ok(());
     }
+
+    let key = Some(rpc::Key::from(&doc.key()));
+    let subresource = "scale".to_owned();
     let get = rpc::GetRequest {
         key: key.clone(),
         subresource: subresource.clone(),
@@ -105,6 +116,7 @@ async fn write_subresource(args: &ScaleArgs, doc: &Doc, session: &Session) -> Re
     if !is_sent {
         return Ok(());
     }
+
     // With its revision, either write fails if the object has changed since.
     scale["spec"]["replicas"] = args.replicas.into();
     patch.expect = found.revision;
@@ -135,14 +147,15 @@ async fn write_object(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result<
     } else {
         doc
     };
-    check_current(args, doc, doc.at("/spec/replicas").as_i64().unwrap_or(1))?;
+    check_current(args, doc, replicas(doc))?;
     let expect = args.current_replicas.map_or(0, |_| doc.revision());
     let patch = json!({"spec": {"replicas": args.replicas}});
     args.write_flags.merge(doc, &patch, expect, "scaled", session).await
 }
 
 async fn scale(args: &ScaleArgs, mut doc: Doc, session: &Session) -> Result<()> {
-    let (flags, is_built_in) = (&args.write_flags, !doc.built_in_kind().is_empty());
+    let flags = &args.write_flags;
+    let is_built_in = !doc.built_in_kind().is_empty();
     match write_subresource(args, &doc, session).await {
         Err(error) if is_built_in && is_forbidden(&error) => {
             let written = write_object(args, &doc, session).await;
@@ -150,8 +163,9 @@ async fn scale(args: &ScaleArgs, mut doc: Doc, session: &Session) -> Result<()> 
         }
         written => written?,
     }
-    if is_built_in && doc.value["spec"].is_object() {
-        doc.value["spec"]["replicas"] = args.replicas.into();
+
+    if is_built_in && doc.value[SPEC].is_object() {
+        doc.value[SPEC][DeploymentSpec::REPLICAS] = args.replicas.into();
     }
     if !flags.on_client() && !flags.on_server() && flags.output.is_some() {
         match session.get(&doc.key()).await {
@@ -176,7 +190,8 @@ pub async fn run(mut args: ScaleArgs, session: &Session) -> Result<ExitCode> {
     if args.plan {
         args.write_flags.dry_run = DryRun::Server;
     }
-    let (mut change, mut errors) = (Change::default(), ErrorTracker::default());
+    let mut change = Change::default();
+    let mut errors = ErrorTracker::default();
     for doc in objects(&args, session, &mut errors).await? {
         // The server knows whether a custom kind has the subresource.
         if !matches!(

@@ -5,11 +5,15 @@ use crate::{
 };
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use sampan_api::{json::FieldValue, rpc};
+use sampan_api::{
+    rpc,
+    views::{Member, MemberEncryption},
+};
 use sampan_output::{Table, formats::Format, terminal};
 use sampan_printers::age;
 use sampan_session::Session;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -48,10 +52,22 @@ struct WaitArgs {
     timeout: Duration,
 }
 
+/// The encryption of one server, in the format of `-o json`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Server {
+    name: String,
+    state: &'static str,
+    key: Option<String>,
+    key_file: Option<String>,
+    problem: Option<String>,
+}
+
 pub async fn run(args: SecretsEncryptArgs, session: &Session) -> Result<()> {
     let (rotate, wait) = match args.what {
         Verb::Status { output } => {
-            let (servers, output) = (servers(session).await?, output.filter(|output| !output.is_table()));
+            let servers = servers(session).await?;
+            let output = output.filter(|output| !output.is_table());
             return version::print(output.as_ref(), &json!(servers), || table(&servers));
         }
         Verb::Enable(wait) => (false, wait),
@@ -70,18 +86,20 @@ pub async fn run(args: SecretsEncryptArgs, session: &Session) -> Result<()> {
 }
 
 async fn wait_for_servers(session: &Session, timeout: Duration) -> Result<()> {
-    let (started, mut shown) = (Instant::now(), String::new());
+    let started = Instant::now();
+    let mut shown = String::new();
     loop {
         let servers = servers(session).await?;
-        let left = Vec::from_iter(servers.iter().filter(|server| server["state"] != "Encrypted"));
-        let names = Vec::from_iter(left.iter().map(|server| server["name"].text())).join(", ");
-        if left.iter().all(|server| server["state"] == "Stuck") || started.elapsed() >= timeout {
+        let left = Vec::from_iter(servers.iter().filter(|server| server.state != "Encrypted"));
+        let names = Vec::from_iter(left.iter().map(|server| server.name.as_str())).join(", ");
+        if left.iter().all(|server| server.state == "Stuck") || started.elapsed() >= timeout {
             print!("{}", table(&servers));
             if left.is_empty() {
                 return Ok(());
             }
             bail!("not complete on {names}. Each server goes on when it can: see `sampan secrets-encrypt status`");
         }
+
         if names != shown {
             terminal::note(&format!("waiting for {names}"));
             shown = names;
@@ -90,31 +108,48 @@ async fn wait_for_servers(session: &Session, timeout: Duration) -> Result<()> {
     }
 }
 
-async fn servers(session: &Session) -> Result<Vec<Value>> {
+async fn servers(session: &Session) -> Result<Vec<Server>> {
     let members = Scope::default().list(targets::kind("members")?, session).await?;
-    Ok(members.iter().map(|member| summary(&member.value)).collect())
+    Ok(members
+        .iter()
+        .map(|member| summary(Member::new(&member.value)))
+        .collect())
 }
 
-fn summary(member: &Value) -> Value {
-    let status = &member["status"]["encryption"];
-    let state = match status["key"].text() {
-        _ if status["problem"].is_string() => "Stuck",
-        _ if status["rewriting"] == true => "Rewriting",
-        _ if status["retire"].is_string() => "Pending",
+fn summary(member: Member<'_>) -> Server {
+    let status = member.status().encryption();
+    let state = match status.key() {
+        _ if status.has(MemberEncryption::PROBLEM) => "Stuck",
+        _ if status.rewriting() == Some(true) => "Rewriting",
+        _ if status.has(MemberEncryption::RETIRE) => "Pending",
         "" => "Unknown",
         "none" => "Disabled",
         _ => "Encrypted",
     };
-    json!({"name": member["metadata"]["name"], "state": state, "key": status["key"], "keyFile": status["keyFile"],
-        "problem": status["problem"]})
+
+    Server {
+        name: member.metadata().name().to_owned(),
+        state,
+        key: status.has(MemberEncryption::KEY).then(|| status.key().to_owned()),
+        key_file: status
+            .has(MemberEncryption::KEY_FILE)
+            .then(|| status.key_file().to_owned()),
+        problem: status
+            .has(MemberEncryption::PROBLEM)
+            .then(|| status.problem().to_owned()),
+    }
 }
 
-fn table(servers: &[Value]) -> String {
-    let (mut table, mut problems) = (Table::new(["SERVER", "STATE", "KEY", "KEY FILE"]), String::new());
+fn table(servers: &[Server]) -> String {
+    let mut table = Table::new(["SERVER", "STATE", "KEY", "KEY FILE"]);
+    let mut problems = String::new();
     for server in servers {
-        table.row(["name", "state", "key", "keyFile"].map(|field| server[field].as_str().unwrap_or("<none>")));
-        if let Some(problem) = server["problem"].as_str() {
-            problems += &format!("{}: {problem}\n", server["name"].text());
+        let key = server.key.as_deref().unwrap_or("<none>");
+        let key_file = server.key_file.as_deref().unwrap_or("<none>");
+        table.row([server.name.as_str(), server.state, key, key_file]);
+
+        if let Some(problem) = &server.problem {
+            problems += &format!("{}: {problem}\n", server.name);
         }
     }
     table.to_text(true) + &problems

@@ -37,71 +37,117 @@ pub struct StatusArgs {
     pub contexts: ContextSelection,
 }
 
+/// All that the command has found out.
+struct Overview {
+    found: rpc::StatusResponse,
+    time: Option<String>,
+    clocks: Option<Vec<String>>,
+    direct: DirectRoutes,
+    /// The names and the warnings of the plugins that widen what nodes may read.
+    widening: Vec<(String, String)>,
+    ready: usize,
+    nodes: usize,
+    health: Option<Report>,
+}
+
 pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
-    let found = session.status().await?;
-    let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
-    let mut direct = DirectRoutes::default();
-    let widening = widening_plugins(session, &mut direct).await?;
-    let (ready, nodes) = count_nodes(session, &mut direct).await?;
-    let namespace = session.namespace_given.then_some(session.namespace.as_str());
-    let health = if args.servers_only {
-        None
-    } else {
-        Some(problems::check(&found, namespace.unwrap_or_default(), session).await)
-    };
-    let next = next_level(&found.members).filter(|next| *next > found.level);
-    let value = json!({"cluster": found.cluster_name, "server": session.server, "answeredBy": found.server,
-        "version": found.version, "revision": found.revision, "compactedRevision": found.compacted_revision,
-        "objects": found.objects, "logBytes": found.log_bytes,
-        "raft": {"term": found.raft_term, "index": found.raft_index, "leader": found.leader},
-        "features": {"level": found.level, "next": next, "behind": behind(&found.members)},
-        "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
-        "time": time, "clockWarnings": clocks,
-        "nodes": {"ready": ready, "all": nodes}, "unencryptedPeers": direct.unencrypted,
-        "nodeReadsWidenedBy": widening, "health": health});
-    if merged::is_active() {
-        match &args.output {
-            Some(format) if matches!(format, Format::Json | Format::Yaml | Format::Template(_)) => {
-                merged::items(format, [value], Vec::new())
-            }
-            None => {
-                summarize(&found, format!("{ready}/{nodes}"), clocks, session);
-                health.iter().for_each(warn_of_objects);
-            }
-            unsupported => print(unsupported.as_ref(), &value, String::new)?,
-        }
-        return Ok(());
+    let overview = Overview::read(args, session).await?;
+    let value = overview.to_json(session);
+    if !merged::is_active() {
+        return print(args.output.as_ref(), &value, || overview.to_text(session));
     }
-    print(args.output.as_ref(), &value, || {
-        let mut text = format!(
-            "Cluster:\t{}\nServer:\t{}\nVersion:\t{}\nFeatures:\t{}\nLeader:\t{}, term {}\nNodes:\t{ready} of {} ready\n\
-             Revision:\t{} (watchable from {})\nObjects:\t{}\nLog:\t{}, index {}\n",
-            found.cluster_name,
-            session.server,
-            found.version,
-            features(found.level, &found.members),
-            leader(&found),
-            found.raft_term,
+
+    match &args.output {
+        Some(format) if matches!(format, Format::Json | Format::Yaml | Format::Template(_)) => {
+            merged::items(format, [value], Vec::new())
+        }
+        None => {
+            let nodes = format!("{}/{}", overview.ready, overview.nodes);
+            summarize(&overview.found, nodes, overview.clocks, session);
+            overview.health.iter().for_each(warn_of_objects);
+        }
+        unsupported => print(unsupported.as_ref(), &value, String::new)?,
+    }
+    Ok(())
+}
+
+impl Overview {
+    async fn read(args: &StatusArgs, session: &Session) -> Result<Self> {
+        let found = session.status().await?;
+        let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
+
+        let mut direct = DirectRoutes::default();
+        let widening = widening_plugins(session, &mut direct).await?;
+        let (ready, nodes) = count_nodes(session, &mut direct).await?;
+
+        let namespace = session.namespace_given.then_some(session.namespace.as_str());
+        let health = if args.servers_only {
+            None
+        } else {
+            Some(problems::check(&found, namespace.unwrap_or_default(), session).await)
+        };
+
+        Ok(Overview {
+            found,
+            time,
+            clocks,
+            direct,
+            widening,
+            ready,
             nodes,
-            found.revision,
-            found.compacted_revision,
-            found.objects,
-            size(found.log_bytes),
-            found.raft_index,
-        );
-        text.extend(time.iter().map(|time| format!("Time:\t{time}\n")));
-        text.extend(clocks.iter().flatten().map(|warning| format!("Clock:\t{warning}\n")));
-        text.extend(
-            problems::backups(&found)
-                .iter()
-                .map(|line| format!("Backup:\t{line}\n")),
-        );
+            health,
+        })
+    }
+
+    fn to_json(&self, session: &Session) -> Value {
+        let found = &self.found;
+        let next = next_level(&found.members).filter(|next| *next > found.level);
+        json!({
+            "cluster": found.cluster_name, "server": session.server, "answeredBy": found.server,
+            "version": found.version, "revision": found.revision, "compactedRevision": found.compacted_revision,
+            "objects": found.objects, "logBytes": found.log_bytes,
+            "raft": {"term": found.raft_term, "index": found.raft_index, "leader": found.leader},
+            "features": {"level": found.level, "next": next, "behind": behind(&found.members)},
+            "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
+            "time": self.time, "clockWarnings": self.clocks,
+            "nodes": {"ready": self.ready, "all": self.nodes}, "unencryptedPeers": self.direct.unencrypted,
+            "nodeReadsWidenedBy": self.widening, "health": self.health,
+        })
+    }
+
+    fn to_text(&self, session: &Session) -> String {
+        let found = &self.found;
+        let mut text = [
+            format!("Cluster:\t{}\n", found.cluster_name),
+            format!("Server:\t{}\n", session.server),
+            format!("Version:\t{}\n", found.version),
+            format!("Features:\t{}\n", features(found.level, &found.members)),
+            format!("Leader:\t{}, term {}\n", leader(found), found.raft_term),
+            format!("Nodes:\t{} of {} ready\n", self.ready, self.nodes),
+            format!(
+                "Revision:\t{} (watchable from {})\n",
+                found.revision, found.compacted_revision
+            ),
+            format!("Objects:\t{}\n", found.objects),
+            format!("Log:\t{}, index {}\n", size(found.log_bytes), found.raft_index),
+        ]
+        .concat();
+
         let access = |(name, warning): &(String, String)| format!("Access:\tplugin {name}: {warning}\n");
-        text.extend(widening.iter().map(access));
-        text.push_str(&direct.lines());
-        text.extend(health.iter().map(health_lines));
+        text.extend(self.time.iter().map(|time| format!("Time:\t{time}\n")));
+        text.extend(
+            self.clocks
+                .iter()
+                .flatten()
+                .map(|warning| format!("Clock:\t{warning}\n")),
+        );
+        text.extend(problems::backups(found).iter().map(|line| format!("Backup:\t{line}\n")));
+        text.extend(self.widening.iter().map(access));
+        text.push_str(&self.direct.lines());
+        text.extend(self.health.iter().map(health_lines));
+
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
-    })
+    }
 }
 
 /// Returns a stale read, since the status must also be available without a leader.
@@ -116,7 +162,8 @@ fn stale_list(resource: &str) -> rpc::ListRequest {
 
 /// Returns the name and the warning of each plugin that widens what nodes may read, and gives `direct` the trusted networks.
 async fn widening_plugins(session: &Session, direct: &mut DirectRoutes) -> Result<Vec<(String, String)>> {
-    let (mut pages, mut names) = (session.pages(stale_list(plugin::RESOURCE)).await?, Vec::new());
+    let mut pages = session.pages(stale_list(plugin::RESOURCE)).await?;
+    let mut names = Vec::new();
     while let Some(page) = pages.next().await? {
         for listed in &page.objects {
             let object = listed.object()?;
@@ -130,7 +177,9 @@ async fn widening_plugins(session: &Session, direct: &mut DirectRoutes) -> Resul
 
 /// Returns the number of ready nodes and of all, and passes each node to `direct`.
 async fn count_nodes(session: &Session, direct: &mut DirectRoutes) -> Result<(usize, usize)> {
-    let (mut pages, mut ready, mut all) = (session.pages(stale_list("nodes")).await?, 0, 0);
+    let mut pages = session.pages(stale_list("nodes")).await?;
+    let mut ready = 0;
+    let mut all = 0;
     while let Some(page) = pages.next().await? {
         for node in &page.objects {
             let node = Doc::from_message(node)?;
@@ -239,6 +288,7 @@ pub fn table(members: &[rpc::Member], wide: bool) -> String {
     }
     headers.push("ID");
     let mut table = Table::new(headers);
+
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     for member in members {
         let mut row = vec![

@@ -3,7 +3,8 @@ use super::write_args::WriteArgs;
 use crate::targets::{self, TargetArgs};
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_api::views::{self, Node};
+use sampan_manifests::doc::Doc;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
 use std::fmt;
@@ -112,13 +113,14 @@ impl Taint {
 
     /// Reports whether a node's taint has the same key and effect.
     fn is(&self, taint: &Value) -> bool {
-        taint["key"] == self.key && (self.effect.is_empty() || taint["effect"] == self.effect)
+        let taint = views::Taint::new(taint);
+        taint.key() == self.key && (self.effect.is_empty() || taint.effect() == self.effect)
     }
 
     fn to_value(&self) -> Value {
         let mut taint = json!({"key": self.key, "effect": self.effect});
         if !self.value.is_empty() {
-            taint["value"] = json!(self.value);
+            taint[views::Taint::VALUE] = json!(self.value);
         }
         taint
     }
@@ -166,9 +168,9 @@ impl Changes {
 
     /// Returns the node's taints with the changes, and kubectl's word for them.
     fn applied(&self, node: &Doc, overwrite: bool) -> Result<(Vec<Value>, &'static str)> {
-        let old = list(&node.value, "/spec/taints");
-        let is_set = |taint: &&Value| self.set.iter().any(|new| new.is(taint));
-        let replaced: Vec<&str> = old.iter().filter(is_set).map(|taint| text(taint, "/key")).collect();
+        let old = Node::new(&node.value).spec().taints();
+        let is_set = |taint: &views::Taint<'_>| self.set.iter().any(|new| new.is(taint.json()));
+        let replaced = Vec::from_iter(old.iter().filter(is_set).map(views::Taint::key));
         if !replaced.is_empty() && !overwrite {
             bail!(
                 "node {} already has {} taint(s) with same effect(s) and --overwrite is false",
@@ -176,9 +178,15 @@ impl Changes {
                 replaced.join(",")
             );
         }
+
         let mut taints: Vec<Value> = self.set.iter().map(Taint::to_value).collect();
-        taints.extend(old.iter().filter(|taint| !is_set(taint)).cloned());
+        taints.extend(
+            old.iter()
+                .filter(|taint| !is_set(taint))
+                .map(|taint| taint.json().clone()),
+        );
         let added = taints.len() > old.len();
+
         for gone in &self.remove {
             let before = taints.len();
             taints.retain(|taint| !gone.is(taint));
@@ -186,6 +194,7 @@ impl Changes {
                 bail!("taint \"{gone}\" not found on node {}", node.name());
             }
         }
+
         let done = match (added, self.remove.is_empty()) {
             _ if overwrite => "modified",
             (true, false) => "modified",

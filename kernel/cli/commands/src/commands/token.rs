@@ -3,7 +3,7 @@ use super::token_key;
 use crate::targets::{self, Scope};
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use sampan_api::{Key, json::FieldValue, rpc};
+use sampan_api::{Key, rpc, views::Token};
 use sampan_output::Table;
 use sampan_printers::{Moment, age};
 use sampan_session::Session;
@@ -118,6 +118,7 @@ async fn list(session: &Session) -> Result<()> {
         eprintln!("No tokens found: create one with `sampan token create`");
         return Ok(());
     }
+
     let now = Moment::now();
     let mut table = Table::new([
         "ID",
@@ -129,24 +130,22 @@ async fn list(session: &Session) -> Result<()> {
         "AGE",
     ]);
     for token in tokens {
-        let spec = &token.value["spec"];
-        let expires = spec["expirationTimestamp"].text();
-        let left = match now.seconds_since(expires) {
+        let token = Token::new(&token.value);
+        let spec = token.spec();
+        let left = match now.seconds_since(spec.expiration_timestamp().unwrap_or_default()) {
             Some(past) if past < 0 => age::human(-past),
             _ => "expired".to_owned(),
         };
-        let used: Vec<&str> = token.value["status"]["usedBy"].strings().collect();
-        let earlier = token.value["status"]["earlierJoins"]
-            .as_u64()
-            .map(|count| format!(",+{count}"));
+        let earlier = token.status().earlier_joins().map(|count| format!(",+{count}"));
+
         table.row([
-            token.text("/metadata/name").to_owned(),
-            spec["role"].text().to_owned(),
+            token.metadata().name().to_owned(),
+            spec.role().to_owned(),
             left,
-            (spec["singleUse"] == true).to_string(),
-            used.join(",") + &earlier.unwrap_or_default(),
-            spec["description"].text().to_owned(),
-            now.age(&token.value),
+            (spec.single_use() == Some(true)).to_string(),
+            token.status().used_by().join(",") + &earlier.unwrap_or_default(),
+            spec.description().to_owned(),
+            now.age(token.json()),
         ]);
     }
     print!("{}", table.to_text(true));

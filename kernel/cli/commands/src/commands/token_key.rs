@@ -14,10 +14,8 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 /// Rotates the key. Tokens of all earlier keys are refused after `grace`.
 pub async fn rotate(session: &Session, grace: Duration) -> Result<()> {
     let grace_seconds = u32::try_from(grace.as_secs()).unwrap_or(u32::MAX);
-    let (session, request) = (
-        session.with_min_timeout(TIMEOUT),
-        rpc::RotateTokenKeyRequest { grace_seconds },
-    );
+    let session = session.with_min_timeout(TIMEOUT);
+    let request = rpc::RotateTokenKeyRequest { grace_seconds };
     let spinner = progress::spinner("giving the new key to the servers");
     let rotated = session.once(session.keys().rotate_token_key(request)).await;
     spinner.finish_and_clear();

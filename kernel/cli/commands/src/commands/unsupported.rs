@@ -67,6 +67,7 @@ pub fn instead(args: &[String], error: &clap::Error, root: &Command) -> Option<S
     }
     let unknown = [ContextKind::InvalidSubcommand, ContextKind::InvalidArg];
     let unknown = unknown.into_iter().find_map(|kind| error.get(kind))?.to_string();
+
     let mut command = root;
     let mut path = Vec::new();
     // The value of a flag may follow in the same argument.
@@ -77,15 +78,18 @@ pub fn instead(args: &[String], error: &clap::Error, root: &Command) -> Option<S
             path.push(sub.get_name());
         }
     }
+
     if unknown.starts_with('-') {
         return flags::instead(&path, &unknown, args);
     }
+
     let creates = path == ["create"] && error.kind() == ErrorKind::InvalidSubcommand;
     path.push(&unknown);
     let name = path.join(" ");
     if NODE_COMMANDS.contains(&name.as_str()) {
         return Some(format!("`sampan {name}` {NEEDS_LINUX}"));
     }
+
     let instead = match UNSUPPORTED.iter().find(|(unsupported, _)| *unsupported == name) {
         Some((_, instead)) => *instead,
         None if creates => match kinds::of_name(&unknown) {

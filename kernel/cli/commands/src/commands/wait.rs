@@ -1,8 +1,12 @@
 //! `wait`: waits until objects meet a condition, or are deleted.
 use super::federation;
-use crate::targets::{self, Target, TargetArgs};
+use crate::{
+    any_object::{STATUS, metadata_of},
+    targets::{self, Target, TargetArgs},
+};
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use sampan_api::views::DeploymentStatus;
 use sampan_manifests::doc::Doc;
 use sampan_output::progress;
 use sampan_printers::{age, jsonpath};
@@ -81,15 +85,15 @@ impl Goal {
     fn reached(&self, doc: &Doc) -> bool {
         match self {
             Goal::Condition(name, value) => {
-                let conditions = sampan_manifests::doc::list(&doc.value, "/status/conditions").iter();
-                let mut named =
-                    conditions.filter(|c| sampan_manifests::doc::text(c, "/type").eq_ignore_ascii_case(name));
-                let generation = doc.at("/metadata/generation").as_i64();
-                let observed = doc.at("/status/observedGeneration").as_i64();
-                let stale = generation
-                    .zip(observed)
-                    .is_some_and(|(generation, observed)| observed < generation);
-                !stale && named.any(|c| sampan_manifests::doc::text(c, "/status").eq_ignore_ascii_case(value))
+                // Any kind may have these fields, and then has them where a Deployment does.
+                let status = &doc.value[STATUS];
+                let generation = metadata_of(&doc.value).generation();
+                let observed = status[DeploymentStatus::OBSERVED_GENERATION].as_i64();
+                let is_stale = observed.is_some_and(|observed| observed < generation);
+
+                let conditions = DeploymentStatus::new(status).conditions().iter();
+                let mut named = conditions.filter(|one| one.type_().eq_ignore_ascii_case(name));
+                !is_stale && named.any(|one| one.status().eq_ignore_ascii_case(value))
             }
             Goal::Path(path, value) => {
                 let found = path.find(&doc.value);
@@ -108,6 +112,7 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
     args.which.check_names(args.all_namespaces, args.all)?;
     let scope = args.which.scope(args.all_namespaces);
     scope.check()?;
+
     let mut waited: Vec<(Target, String)> = Vec::new();
     for (target, namespace) in args.which.targets(session)? {
         if target.name.is_some() {
@@ -124,12 +129,14 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
         let named = |doc: Doc| (Target::named(doc.kind, doc.name()), doc.namespace().to_owned());
         waited.extend(found.into_iter().map(named));
     }
+
     if waited.is_empty() {
         if args.goal == Goal::Delete {
             return Ok(());
         }
         bail!("no matching resources found");
     }
+
     // The timeout is for all objects together.
     let end = tokio::time::Instant::now() + args.timeout;
     let mut errors = ErrorTracker::default();
@@ -145,6 +152,7 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
             }
         };
         spinner.finish_and_clear();
+
         match result {
             Ok(true) => println!(
                 "{}/{} condition met",

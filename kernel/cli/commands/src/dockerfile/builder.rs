@@ -77,7 +77,8 @@ impl Builder {
         let expand = |text: &str| words::expand(text, self.escape, &|name| self.global.get(name).cloned());
         let image = expand(&from.image)?;
         if let Some(platform) = &from.platform {
-            let (wanted, here) = (expand(platform)?, Platform::here().to_string());
+            let wanted = expand(platform)?;
+            let here = Platform::here().to_string();
             if wanted != here {
                 refuse!(
                     Unsupported,
@@ -146,19 +147,14 @@ impl Builder {
                 None => (&self.images.get(name).await?.files, format!("the image {name}")),
             },
         };
+
         let to = stage.expand(&copy.destination)?;
         let to = Destination {
             path: rootfs::clean(&stage.config.workdir, &to),
             is_directory: to.ends_with('/') || matches!(&*to, "" | "." | "..") || to.ends_with("/."),
         };
         let attributes = attributes(&copy, stage)?;
-        let mut sources = Vec::new();
-        for source in &copy.sources {
-            sources.extend(rootfs::find(from, &stage.expand(source)?)?);
-        }
-        if sources.is_empty() {
-            refuse!(Invalid, "no file of {place} matches {}", copy.sources.join(" "));
-        }
+        let sources = sources(&copy, stage, from, &place)?;
         if sources.len() > 1 && !to.is_directory {
             refuse!(
                 Invalid,
@@ -166,6 +162,7 @@ impl Builder {
                 copy.destination
             );
         }
+
         for source in &sources {
             let copied = if copy.unpacks {
                 add(&mut stage.rootfs, from, source, &to, attributes)
@@ -184,6 +181,18 @@ impl Builder {
         }
         Ok(())
     }
+}
+
+/// Returns the files that an instruction names. `place` says where they are from.
+fn sources(copy: &CopyInstruction, stage: &Stage, from: &Files, place: &str) -> Result<Vec<PathBuf>> {
+    let mut sources = Vec::new();
+    for source in &copy.sources {
+        sources.extend(rootfs::find(from, &stage.expand(source)?)?);
+    }
+    if sources.is_empty() {
+        refuse!(Invalid, "no file of {place} matches {}", copy.sources.join(" "));
+    }
+    Ok(sources)
 }
 
 fn no_stage() -> Error {

@@ -38,11 +38,13 @@ impl Reader {
         if depth > MAX_DEPTH {
             refuse!(Invalid, "{} is more than {MAX_DEPTH} directories deep", here.display());
         }
+
         let names = || -> io::Result<Vec<_>> { fs::read_dir(&here)?.map(|entry| Ok(entry?.file_name())).collect() };
         let names = names().map_err(|error| {
             let hint = "if the build does not need it, name it in .dockerignore";
             unreadable(format!("{} ({hint})", here.display()))(error)
         })?;
+
         for name in names {
             let is_temporary = name.as_encoded_bytes().starts_with(TEMPORARY_PREFIX.as_bytes());
             let path = within.join(name);
@@ -50,6 +52,7 @@ impl Reader {
             if is_temporary || (is_excluded && !self.rules.include_below(&path)) {
                 continue;
             }
+
             let before = self.files.len();
             let entry = self.entry(&path)?;
             if entry.as_ref().is_some_and(FileEntry::is_directory) {

@@ -31,6 +31,7 @@ impl Images {
     async fn pull(&mut self, name: &str) -> Result<BaseImage> {
         let reference = name.parse::<Reference>().map_err(Error::other)?;
         let store = self.store()?;
+
         let options = PullOptions {
             auth: Auth::of_user(),
             ..PullOptions::default()
@@ -50,10 +51,12 @@ impl Images {
                  earlier stages need no registry)"
             )
         })?;
+
         let spinner = progress::spinner(&format!("reading {}", reference.familiar()));
         let image = store.base_image(&reference).await;
         spinner.finish_and_clear();
         let image = image.map_err(Error::other)?;
+
         if let Some(instruction) = image.on_build.first() {
             refuse!(
                 Unsupported,

@@ -63,7 +63,8 @@ pub enum Command {
 /// If it is malformed or not supported, with what to use instead.
 pub fn parse(line: &str, escape: char) -> Result<Instruction> {
     let (keyword, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-    let (keyword, rest) = (keyword.to_ascii_uppercase(), rest.trim());
+    let keyword = keyword.to_ascii_uppercase();
+    let rest = rest.trim();
     refused::check(&keyword)?;
     if rest.is_empty() && !matches!(keyword.as_str(), "CMD" | "ENTRYPOINT") {
         refuse!(Invalid, "{keyword} needs an argument");

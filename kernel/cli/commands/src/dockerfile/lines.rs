@@ -17,6 +17,7 @@ pub struct Lines {
 pub fn split(name: &str, text: &str) -> Result<Lines> {
     let mut lines = text.lines().enumerate().peekable();
     let mut escape = '\\';
+
     // Parser directives count only before everything else, even before comments.
     while let Some((index, line)) = lines.peek().copied() {
         let Some((key, value)) = directive(line) else { break };
@@ -36,11 +37,13 @@ pub fn split(name: &str, text: &str) -> Result<Lines> {
         }
         lines.next();
     }
+
     let mut instructions = Vec::new();
     while let Some((index, line)) = lines.next() {
         if is_left_out(line) {
             continue;
         }
+
         let (first, mut is_continued) = continuation(line.trim_start(), escape);
         let mut text = first.to_owned();
         while is_continued && let Some((_, next)) = lines.next() {

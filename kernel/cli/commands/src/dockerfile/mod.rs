@@ -55,6 +55,7 @@ pub async fn build(dockerfile: &Path, folder: &Path, arguments: &[String]) -> Re
         refuse!(Invalid, "{name} does not exist");
     };
     let lines = lines::split(&name, &text)?;
+
     // All are checked before the first is carried out, which may pull an image.
     let mut instructions = Vec::with_capacity(lines.instructions.len());
     for (number, text) in &lines.instructions {
@@ -62,6 +63,7 @@ pub async fn build(dockerfile: &Path, folder: &Path, arguments: &[String]) -> Re
         let instruction = instruction::parse(text, lines.escape).at(|| place.clone())?;
         instructions.push((place, instruction));
     }
+
     let mut builder = Builder::new(folder, dockerfile, lines.escape, values(arguments)?);
     for (place, instruction) in instructions {
         builder.run(instruction).await.at(|| place)?;
@@ -70,6 +72,7 @@ pub async fn build(dockerfile: &Path, folder: &Path, arguments: &[String]) -> Re
     for argument in unused {
         terminal::warn(&format!("--build-arg {argument} has no effect: no ARG has this name"));
     }
+
     let programs = [&stage.config.entrypoint, &stage.config.cmd];
     let needs_shell = programs
         .iter()
@@ -78,6 +81,7 @@ pub async fn build(dockerfile: &Path, folder: &Path, arguments: &[String]) -> Re
     if needs_shell && !stage.rootfs.files.contains_key(&shell) {
         terminal::warn("the image has no /bin/sh, which runs each CMD and ENTRYPOINT that is not a JSON list");
     }
+
     Ok(Built {
         files: stage.rootfs.layer(),
         base: stage.base,

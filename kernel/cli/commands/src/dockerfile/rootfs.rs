@@ -38,7 +38,8 @@ impl NewAttributes {
     fn apply(self, entry: &FileEntry) -> FileEntry {
         let mut entry = entry.clone();
         if let Some((uid, gid)) = self.owner {
-            (entry.uid, entry.gid) = (uid, gid);
+            entry.uid = uid;
+            entry.gid = gid;
         }
         // Linux ignores the mode of links.
         if let Some(mode) = self.mode
@@ -78,6 +79,7 @@ pub fn resolve(files: &Files, path: &Path) -> Result<PathBuf> {
         });
         names.rev().collect()
     };
+
     let mut resolved = PathBuf::new();
     let mut links = 0;
     // A stack of the remaining names, with the next one on top.
@@ -87,6 +89,7 @@ pub fn resolve(files: &Files, path: &Path) -> Result<PathBuf> {
             resolved.pop();
             continue;
         }
+
         resolved.push(name);
         if let Some(FileKind::Symlink(target)) = files.get(&resolved).map(|entry| &entry.kind) {
             links += 1;
@@ -152,6 +155,7 @@ impl Rootfs {
             }
             return Ok(());
         }
+
         let Some(entry) = from.get(&found) else {
             if found != source {
                 refuse!(
@@ -162,6 +166,7 @@ impl Rootfs {
             }
             refuse!(Invalid, "it does not exist");
         };
+
         let mut target = resolve(&self.files, &to.path)?;
         if to.is_directory || is_directory(&self.files, &target) {
             target.push(source.file_name().unwrap_or_default());

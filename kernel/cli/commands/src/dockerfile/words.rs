@@ -122,10 +122,12 @@ impl Expansion<'_> {
             }
             return Ok((self.variables)(&name).unwrap_or_default());
         }
+
         let name = self.name();
         if name.is_empty() {
             refuse!(Invalid, "the name of a variable is missing");
         }
+
         // With a colon, an empty value counts as none.
         let has_colon = self.rest.next_if_eq(&':').is_some();
         let value = (self.variables)(&name).filter(|value| !has_colon || !value.is_empty());

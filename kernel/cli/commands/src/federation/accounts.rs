@@ -1,5 +1,6 @@
 //! Writes the hub's account in a member, and removes rights that a join has replaced.
 use crate::{
+    any_object::metadata_of,
     federation::{
         objects::{self, RBAC},
         view::ClusterSpec,
@@ -7,7 +8,8 @@ use crate::{
     kube_api::{Client, rest},
 };
 use anyhow::Result;
-use federation_model::{NAMESPACE, TOKEN_SECONDS, account_name, text, token_path};
+use federation_model::{NAMESPACE, TOKEN_SECONDS, account_name, token_path};
+use sampan_api::views::{Deployment, TokenRequest};
 use serde_json::{Value, json};
 
 /// The account that all workers of version 0.3 share.
@@ -24,12 +26,13 @@ pub async fn grant(member: &Client, hub_id: &str, spec: &ClusterSpec<'_>) -> Res
     for object in &wanted {
         member.apply(object).await?;
     }
+
     let roles = format!(
         "/apis/{RBAC}/v1/roles?fieldSelector=metadata.name%3D{}",
         account_name(hub_id)
     );
     let roles = member.list(&roles).await?;
-    let granted = roles.iter().map(|one| text(&one["metadata"]["namespace"]));
+    let granted = roles.iter().map(|one| metadata_of(one).namespace());
     for former in Vec::from_iter(granted.filter(|namespace| !spec.namespaces.contains(namespace))) {
         remove(member, &objects::namespace_rights(&role, former, spec)).await?;
     }
@@ -44,7 +47,7 @@ pub async fn replace_token(member: &Client, hub_id: &str, role: &Value) -> Resul
     let spec = json!({"expirationSeconds": TOKEN_SECONDS});
     let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
     let issued = member.post(&token_path(hub_id), &request).await?;
-    Ok(text(&issued["status"]["token"]).to_owned())
+    Ok(TokenRequest::new(&issued).status().token().to_owned())
 }
 
 /// Removes the shared account from a hub once no worker has it.
@@ -52,7 +55,8 @@ pub async fn remove_shared(hub: &Client) -> Result<()> {
     let workers = hub
         .list(&format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments"))
         .await?;
-    let has_it = |worker: &Value| worker["spec"]["template"]["spec"]["serviceAccountName"] == SHARED_ACCOUNT;
+    let has_it =
+        |worker: &Value| Deployment::new(worker).spec().template().spec().service_account_name() == SHARED_ACCOUNT;
     if workers.iter().any(has_it) {
         return Ok(());
     }

@@ -1,5 +1,6 @@
 //! Adds members to a hub, and removes them. Each step of a join can be repeated, so a second one completes or renews the first.
 use crate::{
+    any_object::metadata_of,
     federation::{
         accounts,
         objects::{self, Worker},
@@ -12,7 +13,8 @@ use federation_model::{
     API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, account_name, api_path, is_joined_for, items,
     needs_replacement, object_id, text, worker_name,
 };
-use sampan_manifests::{doc::condition, manifest};
+use sampan_api::views::{Condition, CustomResourceDefinition, Secret};
+use sampan_manifests::manifest;
 use sampan_output::terminal;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -72,6 +74,15 @@ fn definitions() -> Result<Vec<Value>> {
     Ok(documents.into_iter().map(|one| one.value).collect())
 }
 
+/// Returns a text in the Secret of a worker.
+fn decoded(secret: &Value, key: &str) -> Result<String> {
+    decode(Secret::new(secret).data().get(key).unwrap_or_default())
+}
+
+fn ready_condition(cluster: &Value) -> Condition<'_> {
+    Condition::new(sampan_manifests::doc::condition(cluster, "Ready"))
+}
+
 async fn cluster_id(client: &Client) -> Result<String> {
     let namespace = client.find("/api/v1/namespaces/kube-system").await?;
     let namespace = namespace.with_context(|| format!("{} has no namespace kube-system", client.endpoint.url))?;
@@ -91,8 +102,10 @@ impl Hub {
     /// # Errors
     /// If the member does not answer or is the hub, or if it or its name is registered in another way.
     pub async fn prepare(&self, member: &Client, settings: Registration) -> Result<Prepared> {
-        let (id, name) = (cluster_id(member).await?, settings.name);
+        let id = cluster_id(member).await?;
+        let name = settings.name;
         ensure!(id != self.id, "{name} is the hub itself: select the hub with --context");
+
         let all = self.client.list(&clusters()).await?;
         let mut spec = json!({"id": id, "apiEndpoint": member.endpoint.url, "periodSeconds": DEFAULT_PERIOD_SECONDS});
         for known in &all {
@@ -106,6 +119,7 @@ impl Hub {
                 (false, false) => {}
             }
         }
+
         if let Some(address) = settings.address {
             spec["apiEndpoint"] = json!(address);
         }
@@ -124,21 +138,24 @@ impl Hub {
             spec["namespaces"] = json!(namespaces);
         }
         self.check_namespaces(&name, &spec).await?;
+
         let labels = settings
             .labels
             .into_iter()
             .map(|(key, value)| (key, Value::String(value)));
         let labels: Map<String, Value> = labels.collect();
         let metadata = json!({"name": name, "labels": labels, "finalizers": [FINALIZER]});
+
         let of_context = Some(member.endpoint.proxy.clone()).filter(|proxy| !proxy.is_empty());
         let proxy = match (settings.proxy.or(of_context), self.secret(&name).await?) {
             (Some(given), _) => given,
-            (None, Some(secret)) => decode(text(&secret["data"]["proxy"]))?,
+            (None, Some(secret)) => decoded(&secret, "proxy")?,
             (None, None) => proxy::of_environment(text(&spec["apiEndpoint"])).unwrap_or_default(),
         };
         if !proxy.is_empty() {
             proxy::parse(&proxy)?;
         }
+
         let cluster = json!({"apiVersion": API_VERSION, "kind": "ManagedCluster", "metadata": metadata, "spec": spec});
         Ok(Prepared { cluster, proxy })
     }
@@ -151,7 +168,7 @@ impl Hub {
         let works = self.client.list(&works(&format!("{CLUSTER}%3D{member}"))).await?;
         let outside = works
             .iter()
-            .map(|work| parts_of_name(text(&work["metadata"]["name"])))
+            .map(|work| parts_of_name(metadata_of(work).name()))
             .filter(|[_, namespace, _]| !is_joined_for(spec, namespace));
         let policies = Vec::from_iter(outside.map(|[_, namespace, name]| format!("{namespace}/{name}"))).join(", ");
         ensure!(
@@ -172,13 +189,17 @@ impl Hub {
     /// # Errors
     /// If the hub refuses one of them.
     pub async fn add_kinds(&self) -> Result<bool> {
-        let (definitions, mut is_first) = (definitions()?, true);
+        let definitions = definitions()?;
+        let mut is_first = true;
         for definition in &definitions {
             is_first &= self.client.find(&rest::path(definition)).await?.is_none();
             self.client.apply(definition).await?;
         }
+
         let has_all = |list: &Value| {
-            let mut kinds = definitions.iter().map(|one| text(&one["spec"]["names"]["kind"]));
+            let mut kinds = definitions
+                .iter()
+                .map(|one| CustomResourceDefinition::new(one).spec().names().kind());
             kinds.all(|kind| federation_model::resource_of(list, kind).is_some())
         };
         let list = self
@@ -193,10 +214,8 @@ impl Hub {
     pub async fn remove_kinds(&self) {
         for definition in definitions().unwrap_or_default() {
             if let Err(error) = self.client.delete(&rest::path(&definition)).await {
-                terminal::warn(&format!(
-                    "the definition {} stays: {error:#}",
-                    definition["metadata"]["name"]
-                ));
+                let name = metadata_of(&definition).name();
+                terminal::warn(&format!("the definition {name:?} stays: {error:#}"));
             }
         }
     }
@@ -211,6 +230,7 @@ impl Hub {
         self.client.apply(&objects::namespace(NAMESPACE)).await?;
         let spec = ClusterSpec::of(cluster)?;
         let role = accounts::grant(member, &self.id, &spec).await?;
+
         let path = rest::path(cluster);
         // A merge keeps the labels that are not given again. Without them, policies would take their objects away.
         let stored = match self.client.find(&path).await? {
@@ -220,6 +240,7 @@ impl Hub {
         for object in objects::worker_account(&stored) {
             self.client.apply(&object).await?;
         }
+
         // This comes late, so that a join that is refused leaves the worker a valid token.
         let token = accounts::replace_token(member, &self.id, &role).await?;
         let worker = Worker {
@@ -233,13 +254,15 @@ impl Hub {
         let secret = self.client.apply(&worker.secret(&stored)).await?;
         self.client.apply(&worker.deployment(&stored, &secret)).await?;
         accounts::remove_shared(&self.client).await?;
+
         let is_ready = |cluster: &Value| {
-            let ready = condition(cluster, "Ready");
-            ready["status"] == "True" && text(&ready["message"]).is_empty()
+            let ready = ready_condition(cluster);
+            ready.status() == "True" && ready.message().is_empty()
         };
         let last = self.client.wait(&path, timeout, &is_ready).await?;
         let name = Metadata::of(cluster)?.name;
-        match condition(&last, "Ready")["message"].as_str() {
+        let ready = ready_condition(&last);
+        match ready.has(Condition::MESSAGE).then_some(ready.message()) {
             _ if is_ready(&last) => Ok(()),
             Some(message) if !proxy.is_empty() => {
                 bail!("{name} is registered, but not ready through its proxy, which --proxy changes: {message}")
@@ -261,6 +284,7 @@ impl Hub {
         let cluster = self.client.find(&path).await?;
         let cluster = cluster.with_context(|| format!("{name} is no member: `sampan federation status` lists them"))?;
         let secret = self.secret(name).await?.unwrap_or_default();
+
         let works = works(&format!("{CLUSTER}%3D{name}"));
         if !force && !self.irreplaceable(&works).await?.is_empty() {
             tokio::time::sleep(SETTLE_TIME).await;
@@ -271,6 +295,7 @@ impl Hub {
              {name} with --force"
             );
         }
+
         // Without its finalizer the member is gone at once, before the controller deletes anything in it.
         if force
             && let Err(error) = self
@@ -282,6 +307,7 @@ impl Hub {
             ensure!(self.client.find(&path).await?.is_none(), "{error:#}");
         }
         self.client.delete(&path).await?;
+
         let works = format!("{works}&limit=1");
         let is_empty =
             |list: &Value| items(&list["items"]).is_empty() && text(&list["metadata"]["continue"]).is_empty();
@@ -293,6 +319,7 @@ impl Hub {
             "{name} still has objects of the hub: it does not answer, or its replicas are not ready elsewhere. It leaves \
              when they are gone, or at once with --force. {removal} then removes the hub's account"
         );
+
         if let Err(error) = self.remove_account(&cluster, &secret).await {
             terminal::warn(&format!("cannot remove the hub's account ({error:#}): run {removal}"));
         }
@@ -328,9 +355,9 @@ impl Hub {
     async fn remove_account(&self, cluster: &Value, secret: &Value) -> Result<()> {
         let endpoint = Endpoint {
             url: ClusterSpec::of(cluster)?.api_endpoint.to_owned(),
-            ca_pem: decode(text(&secret["data"]["ca.crt"]))?,
-            token: decode(text(&secret["data"]["token"]))?,
-            proxy: decode(text(&secret["data"]["proxy"]))?,
+            ca_pem: decoded(secret, "ca.crt")?,
+            token: decoded(secret, "token")?,
+            proxy: decoded(secret, "proxy")?,
             ..Endpoint::default()
         };
         // The role owns the account, the bindings and the roles in namespaces.

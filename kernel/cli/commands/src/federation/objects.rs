@@ -1,8 +1,13 @@
 //! The objects of a federation in the hub and in a member. The worker's variables and paths are those that
 //! `images/federation/src/main.rs` reads.
-use crate::{federation::view::ClusterSpec, kube_api::proxy};
+use crate::{
+    any_object::{METADATA, api_version_of, kind_of, metadata_of},
+    federation::view::ClusterSpec,
+    kube_api::proxy,
+};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use federation_model::{CLUSTER, NAMESPACE, RESOURCES, account_name, text, worker_name};
+use sampan_api::views::ObjectMeta;
 use serde_json::{Value, json};
 
 pub const RBAC: &str = "rbac.authorization.k8s.io";
@@ -22,15 +27,18 @@ fn role(kind: &str, metadata: Value, rules: Vec<Value>) -> Value {
 
 /// Returns the binding of a role to a ServiceAccount.
 fn binding(role: &Value, account: &Value) -> Value {
-    let (kind, of_role, of_account) = (text(&role["kind"]), &role["metadata"], &account["metadata"]);
-    let mut metadata = json!({"name": of_role["name"]});
-    if let Some(namespace) = of_role.get("namespace") {
-        metadata["namespace"] = namespace.clone();
+    let kind = kind_of(role);
+    let of_role = metadata_of(role);
+    let of_account = metadata_of(account);
+
+    let mut metadata = json!({"name": of_role.name()});
+    if of_role.has(ObjectMeta::NAMESPACE) {
+        metadata[ObjectMeta::NAMESPACE] = of_role.namespace().into();
     }
     json!({
-        "apiVersion": role["apiVersion"], "kind": format!("{kind}Binding"), "metadata": metadata,
-        "roleRef": {"apiGroup": RBAC, "kind": kind, "name": of_role["name"]},
-        "subjects": [{"kind": "ServiceAccount", "name": of_account["name"], "namespace": of_account["namespace"]}],
+        "apiVersion": api_version_of(role), "kind": format!("{kind}Binding"), "metadata": metadata,
+        "roleRef": {"apiGroup": RBAC, "kind": kind, "name": of_role.name()},
+        "subjects": [{"kind": "ServiceAccount", "name": of_account.name(), "namespace": of_account.namespace()}],
     })
 }
 
@@ -40,9 +48,9 @@ fn account(namespace: &str, name: &str) -> Value {
 
 /// Makes an object a dependent of a stored one, so that it is deleted with that.
 fn owned(mut object: Value, owner: &Value) -> Value {
-    let (name, uid) = (&owner["metadata"]["name"], &owner["metadata"]["uid"]);
-    let reference = json!({"apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": name, "uid": uid});
-    object["metadata"]["ownerReferences"] = json!([reference]);
+    let metadata = metadata_of(owner);
+    let reference = json!({"apiVersion": api_version_of(owner), "kind": kind_of(owner), "name": metadata.name(), "uid": metadata.uid()});
+    object[METADATA][ObjectMeta::OWNER_REFERENCES] = json!([reference]);
     object
 }
 
@@ -53,19 +61,20 @@ pub fn namespace(name: &str) -> Value {
 /// Returns an account in the hub, with its rights in its namespace and in the cluster.
 pub fn hub_account(name: &str, local: Vec<Value>, global: Vec<Value>) -> [Value; 5] {
     let account = account(NAMESPACE, name);
-    let local = role("Role", account["metadata"].clone(), local);
+    let local = role("Role", account[METADATA].clone(), local);
     let global = role(
         "ClusterRole",
         json!({"name": format!("sampan:federation-{name}")}),
         global,
     );
-    let (of_local, of_global) = (binding(&local, &account), binding(&global, &account));
+    let of_local = binding(&local, &account);
+    let of_global = binding(&global, &account);
     [account, local, global, of_local, of_global]
 }
 
 /// Returns the account of the worker for a stored ManagedCluster. The servers give it the Works of its member.
 pub fn worker_account(cluster: &Value) -> [Value; 5] {
-    let member = text(&cluster["metadata"]["name"]);
+    let member = metadata_of(cluster).name();
     let name = worker_name(member);
     let local = vec![rule_for("", "secrets", &name, "patch")];
     let global = vec![
@@ -102,7 +111,7 @@ fn rules_for_objects(spec: &ClusterSpec<'_>) -> Vec<Value> {
 
 /// Returns the rights of a hub in one namespace of a member, as dependents of the stored [`member_role`].
 pub fn namespace_rights(owner: &Value, namespace: &str, spec: &ClusterSpec<'_>) -> [Value; 2] {
-    let name = text(&owner["metadata"]["name"]);
+    let name = metadata_of(owner).name();
     let role = role(
         "Role",
         json!({"name": name, "namespace": namespace}),
@@ -114,7 +123,7 @@ pub fn namespace_rights(owner: &Value, namespace: &str, spec: &ClusterSpec<'_>) 
 
 /// Returns the account and the binding for the stored [`member_role`].
 pub fn member_account(role: &Value) -> [Value; 2] {
-    let account = account("kube-system", text(&role["metadata"]["name"]));
+    let account = account("kube-system", metadata_of(role).name());
     let binding = binding(role, &account);
     [account, binding].map(|object| owned(object, role))
 }
@@ -131,7 +140,7 @@ pub struct Worker<'a> {
 }
 
 fn worker_metadata(cluster: &Value) -> Value {
-    let member = text(&cluster["metadata"]["name"]);
+    let member = metadata_of(cluster).name();
     json!({"name": worker_name(member), "namespace": NAMESPACE, "labels": {CLUSTER: member}})
 }
 
@@ -146,12 +155,15 @@ impl Worker<'_> {
 
     /// Returns the Deployment for a stored ManagedCluster and its stored Secret.
     pub fn deployment(&self, cluster: &Value, secret: &Value) -> Value {
-        let (member, metadata) = (text(&cluster["metadata"]["name"]), worker_metadata(cluster));
-        let (name, labels) = (&metadata["name"], &metadata["labels"]);
+        let metadata = worker_metadata(cluster);
+        let name = ObjectMeta::new(&metadata).name();
+        let labels = ObjectMeta::new(&metadata).labels().json();
+
+        let url = text(&cluster["spec"]["apiEndpoint"]);
         let period = cluster["spec"]["periodSeconds"].to_string();
         let variables = [
-            ("MEMBER", member),
-            ("MEMBER_URL", text(&cluster["spec"]["apiEndpoint"])),
+            ("MEMBER", metadata_of(cluster).name()),
+            ("MEMBER_URL", url),
             ("PERIOD_SECONDS", period.as_str()),
             ("HUB_ID", self.hub_id),
             ("HUB_URL", self.hub_url),
@@ -161,14 +173,16 @@ impl Worker<'_> {
             ),
         ];
         let mut env = Vec::from(variables.map(|(name, value)| json!({"name": name, "value": value})));
+
         // Authorities and variables are read at the start, so others need a new pod.
         let mut annotations = json!({"federation.sampan.dev/ca": self.ca_pem});
         if !self.proxy.is_empty() {
-            let exceptions = proxy::exceptions(self.hub_url, text(&cluster["spec"]["apiEndpoint"]));
+            let exceptions = proxy::exceptions(self.hub_url, url);
             env.push(json!({"name": "HTTPS_PROXY", "valueFrom": {"secretKeyRef": {"name": name, "key": "proxy"}}}));
             env.push(json!({"name": "NO_PROXY", "value": exceptions}));
-            annotations["federation.sampan.dev/secret-version"] = secret["metadata"]["resourceVersion"].clone();
+            annotations["federation.sampan.dev/secret-version"] = metadata_of(secret).resource_version().into();
         }
+
         let security = json!({"readOnlyRootFilesystem": true, "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
         let container = json!({
             "name": "worker", "image": self.image, "imagePullPolicy": "Never", "env": env, "securityContext": security,

@@ -1,5 +1,7 @@
 //! The fields that the commands read from ManagedClusters, policies, Works and the Deployments of workers.
+use crate::any_object::{METADATA, SPEC, STATUS};
 use anyhow::{Context, Result};
+use sampan_api::views::ObjectMeta;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -7,7 +9,7 @@ use std::collections::BTreeMap;
 /// The parts are read one by one, so that a status, which has no schema, cannot keep a member from leaving.
 fn part<'a, T: Deserialize<'a>>(object: &'a Value, field: &str) -> Result<T> {
     json_view::read(&object[field])
-        .with_context(|| format!("cannot read the {field} of {}", object["metadata"]["name"]))
+        .with_context(|| format!("cannot read the {field} of {}", object[METADATA][ObjectMeta::NAME]))
 }
 
 #[derive(Default, Deserialize)]
@@ -24,7 +26,7 @@ pub struct Metadata<'a> {
 
 impl<'a> Metadata<'a> {
     pub fn of(object: &'a Value) -> Result<Self> {
-        part(object, "metadata")
+        part(object, METADATA)
     }
 
     pub fn is_deleting(&self) -> bool {
@@ -47,7 +49,7 @@ pub struct ClusterSpec<'a> {
 
 impl<'a> ClusterSpec<'a> {
     pub fn of(cluster: &'a Value) -> Result<Self> {
-        part(cluster, "spec")
+        part(cluster, SPEC)
     }
 }
 
@@ -64,7 +66,7 @@ pub struct Status<'a> {
 
 impl<'a> Status<'a> {
     pub fn of(object: &'a Value) -> Result<Self> {
-        part(object, "status")
+        part(object, STATUS)
     }
 
     /// Returns a condition; an empty one if it is absent.

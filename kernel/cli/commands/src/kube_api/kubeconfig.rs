@@ -22,6 +22,7 @@ pub fn read_kubeconfig(file: &Path, context: Option<&str>) -> Result<Endpoint> {
         .next()
         .map(|document| document.value)
         .unwrap_or_default();
+
     let entry = |part: &str, name: &str| -> Result<Value> {
         let found = items(&config[format!("{part}s")])
             .iter()
@@ -29,6 +30,7 @@ pub fn read_kubeconfig(file: &Path, context: Option<&str>) -> Result<Endpoint> {
         let found = found.with_context(|| format!("{} has no {part} {name:?}", file.display()))?;
         Ok(found[part].clone())
     };
+
     let context = context
         .or(config["current-context"].as_str())
         .filter(|name| !name.is_empty());
@@ -36,6 +38,7 @@ pub fn read_kubeconfig(file: &Path, context: Option<&str>) -> Result<Endpoint> {
     let names = entry("context", context)?;
     let cluster = entry("cluster", text(&names["cluster"]))?;
     let user = entry("user", text(&names["user"]))?;
+
     // A field has the content itself, or the path of a file from the folder of the kubeconfig.
     let content = |of: &Value, field: &str| -> Result<String> {
         match (of[format!("{field}-data")].as_str(), of[field].as_str()) {
@@ -44,6 +47,7 @@ pub fn read_kubeconfig(file: &Path, context: Option<&str>) -> Result<Endpoint> {
             (None, None) => Ok(String::new()),
         }
     };
+
     let endpoint = Endpoint {
         url: text(&cluster["server"]).to_owned(),
         proxy: text(&cluster["proxy-url"]).to_owned(),

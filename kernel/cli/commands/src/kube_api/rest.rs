@@ -1,5 +1,6 @@
 //! A small client of Kubernetes' REST API.
 use super::proxy;
+use crate::any_object::{api_version_of, kind_of, metadata_of};
 use anyhow::{Context, Result, bail, ensure};
 use federation_model::{api_path, text};
 use reqwest::{Method, Proxy, StatusCode, Url, header, redirect};
@@ -7,6 +8,7 @@ use rustls::{
     pki_types::{PrivateKeyDer, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
 };
+use sampan_api::views::ObjectMeta;
 use sampan_output::terminal;
 use serde_json::Value;
 use std::{
@@ -69,16 +71,18 @@ pub struct Client {
 
 /// Returns the path of an object's collection. The plurals of the kinds that this crate writes end in `s`.
 pub fn collection(object: &Value) -> String {
-    let root = api_path(text(&object["apiVersion"]));
-    let plural = format!("{}s", text(&object["kind"]).to_lowercase());
-    match object["metadata"]["namespace"].as_str() {
-        Some(namespace) => format!("{root}/namespaces/{namespace}/{plural}"),
-        None => format!("{root}/{plural}"),
+    let root = api_path(api_version_of(object));
+    let plural = format!("{}s", kind_of(object).to_lowercase());
+    let metadata = metadata_of(object);
+    if metadata.has(ObjectMeta::NAMESPACE) {
+        format!("{root}/namespaces/{}/{plural}", metadata.namespace())
+    } else {
+        format!("{root}/{plural}")
     }
 }
 
 pub fn path(object: &Value) -> String {
-    format!("{}/{}", collection(object), text(&object["metadata"]["name"]))
+    format!("{}/{}", collection(object), metadata_of(object).name())
 }
 
 impl Client {
@@ -93,6 +97,7 @@ impl Client {
             "{:?} is no https:// URL",
             endpoint.url
         );
+
         let authorities = if endpoint.ca_pem.is_empty() {
             sampan_tls::machine_authorities()
         } else {
@@ -107,12 +112,14 @@ impl Client {
             let pair = pair.context("the client's certificate is invalid")?;
             config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
         }
+
         let mut builder = reqwest::Client::builder().no_proxy().redirect(redirect::Policy::none());
         let given = Some(endpoint.proxy.clone()).filter(|proxy| !proxy.is_empty());
         if let Some(proxy) = given.or_else(|| proxy::of_environment(&endpoint.url)) {
             builder = builder.proxy(Proxy::https(proxy::parse(&proxy)?)?);
         }
         let http = builder.timeout(timeout).tls_backend_preconfigured(config).build()?;
+
         Ok(Client {
             endpoint,
             http,
@@ -122,7 +129,9 @@ impl Client {
 
     /// Reads the items of a list page by page; none if its kind does not exist.
     pub(crate) async fn list(&self, path: &str) -> Result<Vec<Value>> {
-        let (mut all, mut next, mut may_restart) = (Vec::new(), String::new(), true);
+        let mut all = Vec::new();
+        let mut next = String::new();
+        let mut may_restart = true;
         loop {
             let mut url = self.url(path)?;
             url.query_pairs_mut()
@@ -130,9 +139,12 @@ impl Client {
                 .append_pair("continue", &next);
             let response = self.send(Method::GET, url, JSON, None).await?;
             if response.status == StatusCode::GONE && may_restart {
-                (all, next, may_restart) = (Vec::new(), String::new(), false);
+                all.clear();
+                next.clear();
+                may_restart = false;
                 continue;
             }
+
             let mut page = self.content(response)?.unwrap_or_default();
             if let Value::Array(items) = page["items"].take() {
                 all.extend(items);
@@ -217,7 +229,8 @@ impl Client {
     /// Sends a request, and repeats it after a pause that the server asks for, or after a failure other than a timeout. No
     /// request of this crate does harm if it arrives twice.
     async fn send(&self, method: Method, url: Url, media_type: &str, body: Option<&Value>) -> Result<Response> {
-        let (server, mut attempts) = (&self.endpoint.url, 0);
+        let server = &self.endpoint.url;
+        let mut attempts = 0;
         loop {
             let response = self.exchange(method.clone(), url.clone(), media_type, body).await;
             let backoff = sampan_tasks::backoff::delay(FIRST_DELAY, MAX_DELAY, attempts);

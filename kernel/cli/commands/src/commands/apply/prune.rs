@@ -1,7 +1,10 @@
 //! `apply --prune`: deletes the objects that an earlier `apply` created and that the manifests no longer have.
-use crate::commands::{delete::in_background, write_args::WriteArgs};
+use crate::{
+    any_object::metadata_of,
+    commands::{delete::in_background, write_args::WriteArgs},
+};
 use anyhow::{Result, anyhow, bail};
-use sampan_api::{Key, KindInfo, kinds, rpc};
+use sampan_api::{Key, KindInfo, kinds, rpc, views::ObjectMeta};
 use sampan_manifests::doc::{Doc, LAST_APPLIED};
 use sampan_session::{
     Session,
@@ -94,8 +97,9 @@ fn parse(entry: &str) -> Result<&'static KindInfo> {
 }
 
 fn is_superfluous(doc: &Doc, applied: &BTreeSet<Key>) -> bool {
-    let is_being_deleted = !doc.at("/metadata/deletionTimestamp").is_null();
-    let was_applied = !doc.at("/metadata/annotations")[LAST_APPLIED].is_null();
+    let metadata = metadata_of(&doc.value);
+    let is_being_deleted = metadata.has(ObjectMeta::DELETION_TIMESTAMP);
+    let was_applied = !metadata.annotations().json()[LAST_APPLIED].is_null();
     !is_being_deleted && was_applied && !applied.contains(&doc.identity())
 }
 

@@ -1,11 +1,15 @@
 //! `certificate approve` and `certificate deny`: decide about CertificateSigningRequests.
 use crate::{
+    any_object::STATUS,
     commands::write_args::WriteArgs,
     targets::{self, kind},
 };
 use anyhow::Result;
 use clap::Args;
-use sampan_api::rpc::{PatchRequest, PatchType, ReplaceRequest};
+use sampan_api::{
+    rpc::{PatchRequest, PatchType, ReplaceRequest},
+    views::{CertificateSigningRequest, CertificateSigningRequestStatus},
+};
 use sampan_manifests::doc::Doc;
 use sampan_session::{
     Session,
@@ -34,10 +38,13 @@ pub async fn run(args: DecideArgs, condition: &str, session: &Session) -> Result
 async fn decide(name: &str, condition: &str, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     let name = name.rsplit('/').next().unwrap_or(name);
     let doc = session.get(&targets::key(kind("csr")?, "", name)).await?;
-    let mut conditions = doc.at("/status/conditions").as_array().cloned().unwrap_or_default();
-    if !conditions.iter().any(|known| known["type"] == condition) {
+
+    let known = CertificateSigningRequest::new(&doc.value).status().conditions();
+    let mut conditions = known.as_slice().to_vec();
+    if !known.iter().any(|one| one.type_() == condition) {
         conditions.push(json!({"type": condition, "status": "True", "reason": format!("Sampan{condition}")}));
     }
+
     let request = PatchRequest {
         r#type: PatchType::Merge.into(),
         patch: json!({"status": {"conditions": conditions}}).to_string().into(),
@@ -49,7 +56,7 @@ async fn decide(name: &str, condition: &str, write_flags: &WriteArgs, session: &
         // The roles that are written for kubectl allow `update`.
         Err(error) if failure::is_forbidden(&error) => {
             let mut value = doc.value.clone();
-            value["status"]["conditions"] = conditions.into();
+            value[STATUS][CertificateSigningRequestStatus::CONDITIONS] = conditions.into();
             let request = ReplaceRequest {
                 key: Some((&doc.key()).into()),
                 subresource: "approval".to_owned(),

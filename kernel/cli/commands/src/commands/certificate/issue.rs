@@ -23,12 +23,15 @@ pub struct IssueArgs {
 }
 
 pub async fn run(args: IssueArgs, global: &Global) -> Result<()> {
-    let (path, is_stdout) = (args.output.display(), args.output == Path::new("-"));
+    let path = args.output.display();
+    let is_stdout = args.output == Path::new("-");
     ensure!(
         is_stdout || !args.output.exists(),
         "{path} exists: name a new file with --output"
     );
-    let (session, request) = (global.session()?, Request::new()?);
+
+    let session = global.session()?;
+    let request = Request::new()?;
     let asked = rpc::IssueRequest {
         user: args.name,
         csr_pem: request.csr_pem.clone(),
@@ -36,6 +39,7 @@ pub async fn run(args: IssueArgs, global: &Global) -> Result<()> {
     let answer = session.retry(|| async { session.trust().issue(asked.clone()).await });
     let pair = request.answered(answer.await?.cert_pem);
     let Certificate { user, not_after, .. } = Certificate::of_pem(&pair.cert_pem)?;
+
     let access = Access {
         cert_pem: pair.cert_pem,
         key_pem: pair.key_pem,
@@ -43,6 +47,7 @@ pub async fn run(args: IssueArgs, global: &Global) -> Result<()> {
     };
     let mut config = Contexts::default();
     config.put_as(&access, &user);
+
     if is_stdout {
         print!("{}", config.to_text()?);
     } else {

@@ -94,6 +94,7 @@ async fn list(output: Option<Format>, session: &Session) -> Result<()> {
         Err(error) => return Err(error),
     };
     rows.push(Row::of_context(session.certificate()));
+
     let now = Timestamp::now();
     match &output {
         None | Some(Format::Wide) => {

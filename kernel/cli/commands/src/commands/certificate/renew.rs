@@ -60,14 +60,16 @@ pub async fn run(args: RenewArgs, global: &Global, binary: &dyn Binary) -> Resul
     let Some(data) = &args.data_dir else {
         return context(global).await;
     };
-    let (access, request) = (global.access()?, Request::new()?);
+    let access = global.access()?;
+    let request = Request::new()?;
     let cert_pem = binary.sign(data, &access, &request)?;
     keep(global, &access, &request.answered(cert_pem))
 }
 
 /// Renews the context at a server.
 pub async fn context(global: &Global) -> Result<()> {
-    let (mut access, request) = (global.access()?, Request::new()?);
+    let mut access = global.access()?;
+    let request = Request::new()?;
     // Not `Global::session`, which would warn that the certificate expires soon.
     let session = Session::open(&access, global.request_timeout)?;
     let asked = rpc::RenewRequest {

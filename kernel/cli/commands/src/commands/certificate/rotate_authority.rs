@@ -67,11 +67,15 @@ pub async fn run(args: RotateAuthorityArgs, global: &Global) -> Result<()> {
         without: args.without.clone(),
         keep_old: args.keep_old,
     };
-    let (mut step, mut since, mut reported) = (None, Instant::now(), HashSet::new());
+
+    let mut step = None;
+    let mut since = Instant::now();
+    let mut reported = HashSet::new();
     loop {
         let call = || async { session.certificates().rotate_authority(request.clone()).await };
         let progress = session.retry(call).await?;
         request.begin = false;
+
         if step.replace(progress.step()) != Some(progress.step()) {
             since = Instant::now();
             reported.clear();
@@ -83,6 +87,7 @@ pub async fn run(args: RotateAuthorityArgs, global: &Global) -> Result<()> {
         if progress.needs_token_key {
             token_key::rotate(&session, args.token_grace).await?;
         }
+
         let new = Certificate::of_pem(&progress.ca_pem)?;
         if progress.step() >= RotationStep::Issuing && !session.certificate().certificate.is_issued_by(&new) {
             renew::context(global).await?;
@@ -92,6 +97,7 @@ pub async fn run(args: RotateAuthorityArgs, global: &Global) -> Result<()> {
             println!("both authorities are trusted: run the command again without --keep-old to retire the old one");
             return Ok(());
         }
+
         let is_over = !args.timeout.is_zero() && since.elapsed() > args.timeout.saturating_add(args.token_grace);
         if is_over || since.elapsed() > REPORT_DELAY {
             print!("{}", report(&progress.awaited, &mut reported));

@@ -75,24 +75,24 @@ impl Row {
     }
 
     pub fn value(&self) -> Value {
-        let mut value = json!({"name": self.name, "role": self.role});
-        match &self.certificate {
-            None => value["problem"] = json!(self.problem),
-            Some(certificate) => {
-                value["subject"] = json!({"user": certificate.user, "groups": certificate.groups});
-                value["issuer"] = json!(certificate.issuer);
-                value["names"] = json!(alternatives(certificate));
-                value["serial"] = json!(certificate.serial);
-                value["lineage"] = json!(certificate.lineage.name());
-                value["fingerprint"] = json!(certificate.fingerprint);
-                value["key"] = json!(certificate.key);
-                value["notBefore"] = json!(certificate.not_before);
-                value["notAfter"] = json!(certificate.not_after);
-                value["issued"] = json!(self.issued(certificate));
-                value["renews"] = json!(self.renews(certificate));
-            }
-        }
-        value
+        let Some(certificate) = &self.certificate else {
+            return json!({"name": self.name, "role": self.role, "problem": self.problem});
+        };
+        json!({
+            "name": self.name,
+            "role": self.role,
+            "subject": {"user": certificate.user, "groups": certificate.groups},
+            "issuer": certificate.issuer,
+            "names": alternatives(certificate),
+            "serial": certificate.serial,
+            "lineage": certificate.lineage.name(),
+            "fingerprint": certificate.fingerprint,
+            "key": certificate.key,
+            "notBefore": certificate.not_before,
+            "notAfter": certificate.not_after,
+            "issued": self.issued(certificate),
+            "renews": self.renews(certificate),
+        })
     }
 }
 
@@ -137,6 +137,7 @@ pub fn page(row: &Row, now: Timestamp) -> String {
     let Some(certificate) = &row.certificate else {
         return format!("{}\n", row.problem);
     };
+
     let (expires, over) = Row::expires(certificate, now);
     let expires = if over && terminal::colours() {
         paint(Color::Bad, &expires)
@@ -149,6 +150,7 @@ pub fn page(row: &Row, now: Timestamp) -> String {
     } else {
         format!(" (in {})", age::human(left))
     };
+
     let text = format!(
         "Name:\t{}\nUser:\t{}\nGroups:\t{}\nIssuer:\t{}\nNames:\t{}\nKey:\t{}\nSerial:\t{}\nSHA-256:\t{}\nIssued:\t{}\n\
          Valid from:\t{}\nExpires:\t{expires}{left}\n",

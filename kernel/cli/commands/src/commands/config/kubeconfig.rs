@@ -72,21 +72,25 @@ fn write(args: KubeconfigArgs, address: &str, global: &Global) -> Result<()> {
         namespace: if is_chosen { session.namespace } else { String::new() },
         ..global.access()?
     };
+
     let paths = args.output.map_or_else(kubeconfig_paths, |path| vec![path]);
     let (path, later) = paths
         .split_first()
         .context("there is no home directory: name a file with --output")?;
+
     if path == Path::new("-") {
         let mut config = Contexts::default();
         merge(&mut config, &access, false)?;
         print!("{}", config.to_text()?);
         return Ok(());
     }
+
     // kubectl takes each entry from the first file that has its name.
     for other in later {
         let merged = merge(&mut Contexts::read(other).unwrap_or_default(), &access, args.force);
         merged.with_context(|| format!("the context would hide an entry of {}", other.display()))?;
     }
+
     Contexts::update(path, |config| {
         merge(config, &access, args.force).with_context(|| format!("cannot change {}", path.display()))
     })?;
@@ -100,7 +104,8 @@ fn write(args: KubeconfigArgs, address: &str, global: &Global) -> Result<()> {
 
 /// Puts a context into a config, and makes it the current one. All else stays as it is.
 fn merge(config: &mut Contexts, access: &Access, force: bool) -> Result<()> {
-    let (name, user) = (&access.context, format!("{}-user", access.context));
+    let name = &access.context;
+    let user = format!("{}-user", access.context);
     if let Some(entry) = config.conflict(access, &user) {
         if !force {
             bail!("it has another {entry}: replace that with --force, or name another file with --output");

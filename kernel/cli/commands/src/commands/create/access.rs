@@ -9,6 +9,7 @@ use sampan_api::{
     Key,
     rbac::{GROUP, ResourceAction, Rule},
     rpc, service_account,
+    views::{ClusterRole, Role, TokenRequest, TokenRequestSpec},
 };
 use sampan_output::formats::Format;
 use sampan_printers::age;
@@ -106,9 +107,11 @@ pub fn role(kind: &str, args: &RoleArgs) -> Result<Value> {
     }
     let mut role = json!({"apiVersion": VERSION, "kind": kind, "metadata": {"name": args.name}});
     if let Some(labels) = &args.aggregation_rule {
-        role["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": targets::pairs(labels)?}]});
+        role[ClusterRole::AGGREGATION_RULE] =
+            json!({"clusterRoleSelectors": [{"matchLabels": targets::pairs(labels)?}]});
         return Ok(role);
     }
+
     let mut by_group: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for given in &args.resource {
         let (resource, subresource) = given.split_once('/').unwrap_or((given, ""));
@@ -124,6 +127,7 @@ pub fn role(kind: &str, args: &RoleArgs) -> Result<Value> {
             .or_default()
             .push(on.with_subresource());
     }
+
     let on_objects = by_group.into_iter().map(|(group, resources)| Rule {
         verbs: args.verb.clone(),
         api_groups: vec![group],
@@ -136,7 +140,7 @@ pub fn role(kind: &str, args: &RoleArgs) -> Result<Value> {
         paths: args.non_resource_url.clone(),
         ..Rule::default()
     };
-    role["rules"] = json!(Vec::from_iter(
+    role[Role::RULES] = json!(Vec::from_iter(
         on_objects.chain(Some(on_paths).filter(|rule| !rule.paths.is_empty()))
     ));
     Ok(role)
@@ -170,9 +174,10 @@ pub async fn token(args: &TokenArgs, session: &Session) -> Result<()> {
     let seconds = args.duration.map(|duration| duration.as_secs());
     let mut spec = json!({"audiences": args.audience, "expirationSeconds": seconds});
     if let Some(kind) = &args.bound_object_kind {
-        spec["boundObjectRef"] =
+        spec[TokenRequestSpec::BOUND_OBJECT_REF] =
             json!({"apiVersion": "v1", "kind": kind, "name": args.bound_object_name, "uid": args.bound_object_uid});
     }
+
     let request = rpc::CreateRequest {
         json: json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
             .to_string()
@@ -183,6 +188,6 @@ pub async fn token(args: &TokenArgs, session: &Session) -> Result<()> {
     };
     let answer = session.evaluate(request).await?;
     print(args.output.as_ref(), &answer, || {
-        format!("{}\n", answer["status"]["token"].as_str().unwrap_or_default())
+        format!("{}\n", TokenRequest::new(&answer).status().token())
     })
 }

@@ -8,6 +8,7 @@ use crate::commands::write_args::WriteArgs;
 use anyhow::{Context, Result, anyhow, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
+use sampan_api::views::{ConfigMap, Secret};
 use sampan_tls::{KeyPair, KeyPairError};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
@@ -82,15 +83,17 @@ struct TlsArgs {
 /// # Errors
 /// If a literal is not KEY=VALUE, or a file cannot be read or is no env file.
 pub fn config_map(args: &DataArgs) -> Result<Value> {
-    let (mut data, mut binary) = (Map::new(), Map::new());
+    let mut data = Map::new();
+    let mut binary = Map::new();
     for (key, bytes) in gather(args)? {
         match String::from_utf8(bytes) {
             Ok(text) => data.insert(key, text.into()),
             Err(error) => binary.insert(key, STANDARD.encode(error.as_bytes()).into()),
         };
     }
+
     let mut value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": args.name}});
-    for (field, map) in [("data", data), ("binaryData", binary)] {
+    for (field, map) in [(ConfigMap::DATA, data), (ConfigMap::BINARY_DATA, binary)] {
         if !map.is_empty() {
             value[field] = map.into();
         }
@@ -115,8 +118,8 @@ pub fn secret(args: SecretArgs) -> Result<(Value, WriteArgs)> {
         name_hash::append(&mut value);
     }
     // The default type is set after hashing: kubectl leaves it to the server, so its hash does not include it.
-    if value["type"] == "" {
-        value["type"] = "Opaque".into();
+    if value[Secret::TYPE] == "" {
+        value[Secret::TYPE] = "Opaque".into();
     }
     Ok((value, write_flags))
 }
@@ -134,7 +137,8 @@ fn tls(args: &TlsArgs) -> Result<Value> {
         key_pem: pem_text(&args.key)?,
     };
     pair.certified().map_err(|error| {
-        let (cert, key) = (args.cert.display(), args.key.display());
+        let cert = args.cert.display();
+        let key = args.key.display();
         match error {
             KeyPairError::Mismatch => anyhow!(
                 "the certificate {cert} and the key {key} do not belong together: use the key that the first \
@@ -173,6 +177,7 @@ fn gather(args: &DataArgs) -> Result<Vec<(String, Vec<u8>)>> {
         found.push((key.to_owned(), bytes));
         Ok(())
     };
+
     for (index, literal) in args.from_literal.iter().enumerate() {
         // The text is not repeated: it may be a password.
         let (key, value) = literal
@@ -180,6 +185,7 @@ fn gather(args: &DataArgs) -> Result<Vec<(String, Vec<u8>)>> {
             .with_context(|| format!("--from-literal number {} has no key: expected KEY=VALUE", index + 1))?;
         add(key, value.as_bytes().to_vec())?;
     }
+
     for source in &args.from_file {
         let (key, path) = match source.split_once('=') {
             Some((key, path)) => (Some(key), Path::new(path)),
@@ -200,6 +206,7 @@ fn gather(args: &DataArgs) -> Result<Vec<(String, Vec<u8>)>> {
             add(&key.map_or_else(|| file_name(path), str::to_owned), content(path)?)?;
         }
     }
+
     for path in &args.from_env_file {
         for (name, value) in env_file::variables(path)? {
             add(&name, value)?;

@@ -2,6 +2,7 @@
 use crate::commands::write_args::WriteArgs;
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use sampan_api::views::{IngressRule, IngressSpec, IngressTLS, ObjectMeta};
 use serde_json::{Map, Value, json};
 
 const EXAMPLES: &str = "Examples:
@@ -40,29 +41,32 @@ pub fn ingress(args: &IngressArgs) -> Result<Value> {
     if args.rule.is_empty() && args.default_backend.is_none() {
         bail!("must specify --rule=HOST/PATH=SERVICE:PORT or --default-backend=SERVICE:PORT");
     }
+
     let mut metadata = json!({"name": args.name});
     for annotation in &args.annotation {
         let (key, value) = annotation
             .split_once('=')
             .with_context(|| format!("\"{annotation}\" is not KEY=VALUE"))?;
-        metadata["annotations"][key] = value.into();
+        metadata[ObjectMeta::ANNOTATIONS][key] = value.into();
     }
+
     let rules: Vec<Rule<'_>> = args.rule.iter().map(|text| Rule::parse(text)).collect::<Result<_>>()?;
     let mut spec = Map::new();
     if let Some(class) = &args.class {
-        spec.insert("ingressClassName".into(), json!(class));
+        spec.insert(IngressSpec::INGRESS_CLASS_NAME.into(), json!(class));
     }
     if let Some(text) = &args.default_backend {
         let backend = backend(text).with_context(|| format!("\"{text}\" is not SERVICE:PORT"))?;
-        spec.insert("defaultBackend".into(), backend);
+        spec.insert(IngressSpec::DEFAULT_BACKEND.into(), backend);
     }
     if !rules.is_empty() {
-        spec.insert("rules".into(), by_host(&rules).into());
+        spec.insert(IngressSpec::RULES.into(), by_host(&rules).into());
     }
     let tls = by_secret(&rules);
     if !tls.is_empty() {
-        spec.insert("tls".into(), tls.into());
+        spec.insert(IngressSpec::TLS.into(), tls.into());
     }
+
     Ok(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}))
 }
 
@@ -126,7 +130,7 @@ fn by_host(rules: &[Rule<'_>]) -> Vec<Value> {
     let rule = |(host, paths): (&str, Vec<&Value>)| {
         let mut rule = json!({"http": {"paths": paths}});
         if !host.is_empty() {
-            rule["host"] = host.into();
+            rule[IngressRule::HOST] = host.into();
         }
         rule
     };
@@ -148,13 +152,14 @@ fn by_secret(rules: &[Rule<'_>]) -> Vec<Value> {
             None => secrets.push((secret, host.into_iter().collect())),
         }
     }
+
     let entry = |(secret, hosts): (&str, Vec<&str>)| {
         let mut entry = Map::new();
         if !hosts.is_empty() {
-            entry.insert("hosts".into(), json!(hosts));
+            entry.insert(IngressTLS::HOSTS.into(), json!(hosts));
         }
         if !secret.is_empty() {
-            entry.insert("secretName".into(), json!(secret));
+            entry.insert(IngressTLS::SECRET_NAME.into(), json!(secret));
         }
         entry
     };

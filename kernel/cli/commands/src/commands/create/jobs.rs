@@ -2,7 +2,10 @@
 use super::WriteArgs;
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::{Key, kinds};
+use sampan_api::{
+    Key, kinds,
+    views::{Container, CronJob, CronJobSpec, ObjectMeta},
+};
 use sampan_session::Session;
 use serde_json::{Value, json};
 
@@ -53,7 +56,7 @@ pub struct CronJobArgs {
 fn job_spec(name: &str, image: Option<&str>, command: &[String], restart: &str) -> Value {
     let mut container = json!({"name": name, "image": image});
     if !command.is_empty() {
-        container["command"] = json!(command);
+        container[Container::COMMAND] = json!(command);
     }
     json!({"template": {"spec": {"containers": [container], "restartPolicy": restart}}})
 }
@@ -67,7 +70,7 @@ pub fn cron_job(args: &CronJobArgs) -> Value {
     let job = job_spec(&args.name, Some(args.image.as_str()), &args.command, &args.restart);
     let mut spec = json!({"schedule": args.schedule, "jobTemplate": {"spec": job}});
     if let Some(zone) = &args.time_zone {
-        spec["timeZone"] = json!(zone);
+        spec[CronJobSpec::TIME_ZONE] = json!(zone);
     }
     json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": args.name}, "spec": spec})
 }
@@ -84,15 +87,18 @@ pub async fn from_cron_job(name: &str, from: &str, session: &Session) -> Result<
     let cron = session
         .get(&Key::new("cronjobs.batch", &session.namespace, source))
         .await?;
-    let template = cron.at("/spec/jobTemplate");
+    let template = CronJob::new(&cron.value).spec().job_template();
+
     let owner =
         json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": source, "uid": cron.uid(), "controller": true});
     let mut metadata = json!({"name": name, "ownerReferences": [owner]});
-    for field in ["labels", "annotations"] {
-        if template["metadata"][field].is_object() {
-            metadata[field] = template["metadata"][field].clone();
+    for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
+        let map = &template.metadata().json()[field];
+        if map.is_object() {
+            metadata[field] = map.clone();
         }
     }
-    metadata["annotations"]["cronjob.kubernetes.io/instantiate"] = json!("manual");
-    Ok(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": template["spec"]}))
+    metadata[ObjectMeta::ANNOTATIONS]["cronjob.kubernetes.io/instantiate"] = json!("manual");
+
+    Ok(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": template.spec().json()}))
 }

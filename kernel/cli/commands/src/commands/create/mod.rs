@@ -15,13 +15,14 @@ use super::{
     apply::write_each,
     write_args::{Validate, WriteArgs},
 };
-use crate::targets::TargetArgs;
+use crate::{any_object::METADATA, targets::TargetArgs};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use data::{DataArgs, SecretArgs};
 use ingress::IngressArgs;
 use jobs::{CronJobArgs, JobArgs};
 use quota::QuotaArgs;
+use sampan_api::views::{Container, ObjectMeta};
 use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_session::{Global, Session, WriteOptions, failure::ErrorTracker};
 use scheduling::{DisruptionBudgetArgs, PriorityClassArgs};
@@ -148,13 +149,16 @@ pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
         if args.files.filename.is_empty() {
             bail!("must specify -f FILE or the kind of the object: `sampan create --help` lists the kinds");
         }
-        let (session, options) = (&global.session()?, args.validate.asked(&args.write_flags));
+        let session = &global.session()?;
+        let options = args.validate.asked(&args.write_flags);
         let write = async |doc: &Doc| session.create(&doc.value, options).await;
         return write_each(&args.files, "created", &args.write_flags, session, write).await;
     };
+
     if args.files.recursive || !args.files.filename.is_empty() {
         bail!("cannot specify both -f and the kind of the object");
     }
+
     let (value, write_flags) = match what {
         CreateCommand::Job(JobArgs {
             name,
@@ -171,6 +175,7 @@ pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
         CreateCommand::Token(token) => return access::token(&token, &global.session()?).await,
         what => what.manifest()?,
     };
+
     // As in kubectl, flags may also stand before the kind.
     let write_flags = write_flags.or(&args.write_flags);
     if write_flags.on_client() {
@@ -267,7 +272,7 @@ pub(super) fn print_only(value: Value, namespace: Option<&str>, write_flags: &Wr
 fn in_namespace(value: Value, namespace: Option<&str>) -> Result<Doc> {
     let mut doc = Doc::new(value)?;
     if let Some(namespace) = namespace.filter(|_| doc.kind.namespaced) {
-        doc.value["metadata"]["namespace"] = namespace.into();
+        doc.value[METADATA][ObjectMeta::NAMESPACE] = namespace.into();
     }
     Ok(doc)
 }
@@ -284,10 +289,10 @@ fn deployment(args: &DeploymentArgs) -> Result<Value> {
     for image in &args.image {
         let mut container = json!({"name": container_name(image), "image": image});
         if let Some(port) = args.port {
-            container["ports"] = json!([{"containerPort": port}]);
+            container[Container::PORTS] = json!([{"containerPort": port}]);
         }
         if !args.command.is_empty() {
-            container["command"] = json!(args.command);
+            container[Container::COMMAND] = json!(args.command);
         }
         containers.push(container);
     }

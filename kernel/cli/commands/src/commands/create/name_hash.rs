@@ -2,25 +2,29 @@
 //!
 //! Source: `pkg/util/hash/hash.go` in kubernetes/kubectl. The names that kustomize generates have another hash, without
 //! the object's own name in it.
-use sampan_manifests::{doc::text, kustomize::short_hash};
+use crate::any_object::{METADATA, kind_of, metadata_of};
+use sampan_api::views::{ConfigMap, ObjectMeta, Secret};
+use sampan_manifests::kustomize::short_hash;
 use serde_json::{Value, json};
 
 /// Appends the hash to the name of an object.
 pub fn append(object: &mut Value) {
-    let (kind, name) = (text(object, "/kind"), text(object, "/metadata/name"));
-    let mut hashed = json!({"kind": kind, "name": name, "data": {}});
-    for field in ["data", "binaryData", "type"] {
+    let name = metadata_of(object).name();
+    let mut hashed = json!({"kind": kind_of(object), "name": name, "data": {}});
+    for field in [ConfigMap::DATA.name, ConfigMap::BINARY_DATA.name, Secret::TYPE.name] {
         if let Some(value) = object.get(field) {
             hashed[field] = value.clone();
         }
     }
+
     let name = format!("{name}-{}", short_hash(&hashed));
-    object["metadata"]["name"] = name.into();
+    object[METADATA][ObjectMeta::NAME] = name.into();
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sampan_manifests::doc::text;
 
     /// The names are from `kubectl create … --append-hash --dry-run=client -o name` of version 1.32.
     #[test]

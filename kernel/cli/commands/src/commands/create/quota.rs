@@ -2,6 +2,7 @@
 use super::WriteArgs;
 use anyhow::{Context, Result};
 use clap::Args;
+use sampan_api::views::ResourceQuotaSpec;
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
@@ -25,10 +26,10 @@ pub fn quota(args: &QuotaArgs) -> Result<Value> {
         let (name, quantity) = limit
             .split_once('=')
             .with_context(|| format!("--hard: \"{limit}\" is not NAME=QUANTITY"))?;
-        spec["hard"][name] = json!(quantity);
+        spec[ResourceQuotaSpec::HARD][name] = json!(quantity);
     }
     if !args.scopes.is_empty() {
-        spec["scopes"] = json!(args.scopes);
+        spec[ResourceQuotaSpec::SCOPES] = json!(args.scopes);
     }
     Ok(json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": args.name}, "spec": spec}))
 }

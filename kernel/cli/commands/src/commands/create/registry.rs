@@ -54,10 +54,8 @@ pub fn registry(args: &RegistryArgs) -> Result<Value> {
 }
 
 fn from_flags(args: &RegistryArgs) -> Vec<u8> {
-    let (user, password) = (
-        args.docker_username.as_deref().unwrap_or_default(),
-        args.docker_password.as_deref().unwrap_or_default(),
-    );
+    let user = args.docker_username.as_deref().unwrap_or_default();
+    let password = args.docker_password.as_deref().unwrap_or_default();
     let mut entry =
         json!({"username": user, "password": password, "auth": STANDARD.encode(format!("{user}:{password}"))});
     if let Some(email) = &args.docker_email {

@@ -2,6 +2,7 @@
 use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::Result;
 use clap::Args;
+use sampan_api::views::{PodDisruptionBudgetSpec, PriorityClass};
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug, Default, Args)]
@@ -33,10 +34,10 @@ pub fn priority_class(args: &PriorityClassArgs) -> Value {
     let mut class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
         "metadata": {"name": args.name}, "value": args.value, "preemptionPolicy": args.preemption_policy});
     if args.global_default {
-        class["globalDefault"] = true.into();
+        class[PriorityClass::GLOBAL_DEFAULT] = true.into();
     }
     if let Some(description) = &args.description {
-        class["description"] = json!(description);
+        class[PriorityClass::DESCRIPTION] = json!(description);
     }
     class
 }
@@ -73,8 +74,8 @@ fn amount(text: &str) -> Result<String, String> {
 pub fn disruption_budget(args: &DisruptionBudgetArgs) -> Result<Value> {
     let mut spec = json!({"selector": {"matchLabels": targets::pairs(&args.selector)?}});
     for (field, amount) in [
-        ("minAvailable", &args.min_available),
-        ("maxUnavailable", &args.max_unavailable),
+        (PodDisruptionBudgetSpec::MIN_AVAILABLE, &args.min_available),
+        (PodDisruptionBudgetSpec::MAX_UNAVAILABLE, &args.max_unavailable),
     ] {
         if let Some(text) = amount {
             spec[field] = text.parse::<u32>().map_or_else(|_| json!(text), |number| json!(number));

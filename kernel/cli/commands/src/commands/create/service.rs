@@ -2,6 +2,7 @@
 use crate::commands::write_args::WriteArgs;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
+use sampan_api::views::{ServicePort, ServiceSpec};
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
@@ -70,7 +71,7 @@ pub fn service(args: ServiceArgs) -> Result<(Value, WriteArgs)> {
         ServiceKind::Clusterip { flags, clusterip } => {
             let mut spec = json!({"type": "ClusterIP", "ports": ports(&flags.tcp)?});
             if let Some(address) = &clusterip {
-                spec["clusterIP"] = json!(address);
+                spec[ServiceSpec::CLUSTER_IP] = json!(address);
             }
             if clusterip.as_deref() != Some("None") {
                 needs_port(&flags)?;
@@ -81,7 +82,9 @@ pub fn service(args: ServiceArgs) -> Result<(Value, WriteArgs)> {
             needs_port(&flags)?;
             let mut ports = ports(&flags.tcp)?;
             if let Some(number) = node_port {
-                ports.iter_mut().for_each(|port| port["nodePort"] = number.into());
+                ports
+                    .iter_mut()
+                    .for_each(|port| port[ServicePort::NODE_PORT] = number.into());
             }
             (flags, json!({"type": "NodePort", "ports": ports}))
         }
@@ -95,12 +98,13 @@ pub fn service(args: ServiceArgs) -> Result<(Value, WriteArgs)> {
             (flags, spec)
         }
     };
+
     Ok((manifest(&flags.name, spec), flags.write_flags))
 }
 
 fn manifest(name: &str, mut spec: Value) -> Value {
     let labels = json!({"app": name});
-    spec["selector"] = labels.clone();
+    spec[ServiceSpec::SELECTOR] = labels.clone();
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "labels": labels}, "spec": spec})
 }
 

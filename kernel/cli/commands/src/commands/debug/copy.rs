@@ -1,11 +1,13 @@
 //! `debug --copy-to`: a copy of a pod that no controller owns, no Service selects and no probe restarts.
-use super::{DebugArgs, push, remove};
+use super::{DebugArgs, push};
 use crate::{
+    any_object::remove_field,
     commands::{attach::pair, run},
     remote::pods,
 };
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_api::views::{Container, ObjectMeta, Pod, PodSpec};
 use sampan_manifests::doc::Doc;
 use sampan_session::Session;
 use serde_json::{Value, json};
@@ -55,7 +57,7 @@ pub async fn create(args: &DebugArgs, original: &Doc, name: &str, session: &Sess
     }
     let mut pod = args.copy.manifest(original, name)?;
     let container = if args.image.is_some() || args.container.is_some() {
-        debug_container(args, &mut pod["spec"])?
+        debug_container(args, &mut pod[Pod::SPEC])?
     } else if args.command.is_empty() && !args.new.attaches() {
         String::new()
     } else {
@@ -71,13 +73,13 @@ pub async fn create(args: &DebugArgs, original: &Doc, name: &str, session: &Sess
 /// Changes or adds the debug container, and returns its name.
 fn debug_container(args: &DebugArgs, spec: &mut Value) -> Result<String> {
     let name = args.container_name();
-    if !containers(spec).any(|container| container["name"] == name) {
+    if !containers(spec).any(|container| Container::new(container).name() == name) {
         if args.image.is_none() {
             bail!("the pod has no container {name}: you must specify --image to create it");
         }
-        push(&mut spec["containers"], json!({"name": name}));
+        push(&mut spec[PodSpec::CONTAINERS], json!({"name": name}));
     }
-    for container in containers(spec).filter(|container| container["name"] == name) {
+    for container in containers(spec).filter(|container| Container::new(container).name() == name) {
         args.profile.apply_in_pod(container);
         args.configure(container)?;
     }
@@ -86,58 +88,73 @@ fn debug_container(args: &DebugArgs, spec: &mut Value) -> Result<String> {
 
 fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     let fields = spec.as_object_mut().into_iter().flatten();
-    let lists = fields.filter(|(name, _)| matches!(name.as_str(), "containers" | "initContainers"));
+    let lists =
+        fields.filter(|(name, _)| [PodSpec::CONTAINERS.name, PodSpec::INIT_CONTAINERS.name].contains(&name.as_str()));
     lists.filter_map(|(_, list)| list.as_array_mut()).flatten()
 }
 
 impl CopyArgs {
     fn manifest(&self, original: &Doc, name: &str) -> Result<Value> {
+        let old = Pod::new(&original.value);
         let mut metadata = json!({"name": name, "namespace": original.namespace()});
-        for (field, is_kept) in [("labels", self.keep_labels), ("annotations", self.keep_annotations)] {
-            if let Some(value) = original.at("/metadata").get(field).filter(|_| is_kept) {
+        for (field, is_kept) in [
+            (ObjectMeta::LABELS, self.keep_labels),
+            (ObjectMeta::ANNOTATIONS, self.keep_annotations),
+        ] {
+            if let Some(value) = old.metadata().json().get(field.name).filter(|_| is_kept) {
                 metadata[field] = value.clone();
             }
         }
-        let mut spec = original.at("/spec").clone();
-        let init = self.keep_init_containers != Some(false);
-        keep(
-            &mut spec,
-            [
-                ("ephemeralContainers", false),
-                ("nodeName", self.same_node),
-                ("initContainers", init),
-            ],
-        );
-        let shares = self.share_processes.or(spec["shareProcessNamespace"].as_bool());
-        spec["shareProcessNamespace"] = shares.unwrap_or(spec["hostPID"] != true).into();
+
+        let mut spec = old.spec().json().clone();
+        self.remove_fields(&mut spec);
+
+        let shares = self.share_processes.or(old.spec().share_process_namespace());
+        spec[PodSpec::SHARE_PROCESS_NAMESPACE] = shares.unwrap_or(!old.spec().host_pid()).into();
+
         for (name, _) in self.set_image.iter().filter(|(name, _)| name != "*") {
             pods::container(original, Some(name), true)?;
         }
-        for container in spec["containers"].as_array_mut().into_iter().flatten() {
-            keep(
-                container,
-                [
-                    ("livenessProbe", self.keep_liveness),
-                    ("readinessProbe", self.keep_readiness),
-                    ("startupProbe", self.keep_startup),
-                ],
-            );
-            if let Some((_, image)) = self.set_image.iter().find(|(name, _)| name == "*") {
-                container["image"] = json!(image);
-            }
-        }
-        for container in containers(&mut spec) {
-            if let Some((_, image)) = self.set_image.iter().find(|(name, _)| container["name"] == *name) {
-                container["image"] = json!(image);
-            }
-        }
+        self.set_images(&mut spec);
+
         Ok(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
     }
-}
 
-/// Removes those of the fields that are not to be kept.
-fn keep(value: &mut Value, fields: [(&str, bool); 3]) {
-    for (field, _) in fields.into_iter().filter(|(_, is_kept)| !is_kept) {
-        remove(value, field);
+    /// Removes the fields that the flags do not keep.
+    fn remove_fields(&self, spec: &mut Value) {
+        remove_field(spec, PodSpec::EPHEMERAL_CONTAINERS);
+        if !self.same_node {
+            remove_field(spec, PodSpec::NODE_NAME);
+        }
+        if self.keep_init_containers == Some(false) {
+            remove_field(spec, PodSpec::INIT_CONTAINERS);
+        }
+
+        let probes = [
+            (Container::LIVENESS_PROBE, self.keep_liveness),
+            (Container::READINESS_PROBE, self.keep_readiness),
+            (Container::STARTUP_PROBE, self.keep_startup),
+        ];
+        for container in spec[PodSpec::CONTAINERS].as_array_mut().into_iter().flatten() {
+            for (probe, _) in probes.into_iter().filter(|(_, is_kept)| !is_kept) {
+                remove_field(container, probe);
+            }
+        }
+    }
+
+    /// The name `*` stands for all but the init containers, and yields to a container's own name.
+    fn set_images(&self, spec: &mut Value) {
+        let image_of = |wanted: &str| self.set_image.iter().find(|(name, _)| name == wanted);
+
+        if let Some((_, image)) = image_of("*") {
+            for container in spec[PodSpec::CONTAINERS].as_array_mut().into_iter().flatten() {
+                container[Container::IMAGE] = json!(image);
+            }
+        }
+        for container in containers(spec) {
+            if let Some((_, image)) = image_of(Container::new(container).name()) {
+                container[Container::IMAGE] = json!(image);
+            }
+        }
     }
 }

@@ -1,16 +1,25 @@
 //! The privileges of a debug container: kubectl's profiles, and the fields of `--custom`.
-use super::{push, remove};
-use crate::targets;
+use super::push;
+use crate::{any_object::remove_field, targets};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
-use sampan_api::rpc::PatchType;
+use sampan_api::{
+    rpc::PatchType,
+    views::{Capabilities, Container, Pod, PodSpec, SecurityContext},
+};
 use sampan_manifests::manifest;
 use sampan_patch::Patch;
 use serde_json::{Value, json};
 use std::{fs::File, path::PathBuf};
 
 /// Fields that `--custom` cannot set.
-const FIXED: [&str; 5] = ["name", "command", "image", "lifecycle", "volumeDevices"];
+const FIXED: [&str; 5] = [
+    Container::NAME.name,
+    Container::COMMAND.name,
+    Container::IMAGE.name,
+    Container::LIFECYCLE.name,
+    Container::VOLUME_DEVICES.name,
+];
 
 #[derive(Debug, Args)]
 pub struct ProfileArgs {
@@ -39,14 +48,17 @@ enum Profile {
 impl ProfileArgs {
     /// Gives a container the privileges to examine its pod.
     pub fn apply_in_pod(&self, container: &mut Value) {
-        let mut allow = |name: &str| push(&mut container["securityContext"]["capabilities"]["add"], name.into());
+        let mut allow = |name: &str| {
+            let capabilities = &mut container[Container::SECURITY_CONTEXT][SecurityContext::CAPABILITIES];
+            push(&mut capabilities[Capabilities::ADD], name.into());
+        };
         match self.profile {
             Profile::General => allow("SYS_PTRACE"),
             Profile::Netadmin => ["NET_ADMIN", "NET_RAW"].into_iter().for_each(allow),
-            Profile::Sysadmin => container["securityContext"]["privileged"] = true.into(),
-            Profile::Baseline => remove(container, "securityContext"),
+            Profile::Sysadmin => container[Container::SECURITY_CONTEXT][SecurityContext::PRIVILEGED] = true.into(),
+            Profile::Baseline => remove_field(container, Container::SECURITY_CONTEXT),
             Profile::Restricted => {
-                container["securityContext"] = json!({
+                container[Container::SECURITY_CONTEXT] = json!({
                     "runAsNonRoot": true,
                     "allowPrivilegeEscalation": false,
                     "capabilities": {"drop": ["ALL"]},
@@ -62,13 +74,13 @@ impl ProfileArgs {
             self.apply_in_pod(container);
         }
         if matches!(self.profile, Profile::General | Profile::Netadmin | Profile::Sysadmin) {
-            for field in ["hostNetwork", "hostPID", "hostIPC"] {
+            for field in [PodSpec::HOST_NETWORK, PodSpec::HOST_PID, PodSpec::HOST_IPC] {
                 spec[field] = true.into();
             }
         }
         if matches!(self.profile, Profile::General | Profile::Sysadmin) {
-            spec["volumes"] = json!([{"name": "host-root", "hostPath": {"path": "/"}}]);
-            container["volumeMounts"] = json!([{"name": "host-root", "mountPath": "/host"}]);
+            spec[PodSpec::VOLUMES] = json!([{"name": "host-root", "hostPath": {"path": "/"}}]);
+            container[Container::VOLUME_MOUNTS] = json!([{"name": "host-root", "mountPath": "/host"}]);
         }
     }
 
@@ -85,16 +97,16 @@ impl ProfileArgs {
         if let Some(field) = FIXED.iter().find(|field| fields.get(field).is_some()) {
             bail!("{name}: {field} cannot be set by a custom profile");
         }
-        fields["name"] = container["name"].clone();
+
+        fields[Container::NAME] = container[Container::NAME].clone();
+
         // Lists merge by the keys that they have in a pod.
-        let (kind, in_pod) = (
-            targets::kind("pods")?,
-            |one: &Value| json!({"spec": {"containers": [one]}}),
-        );
+        let kind = targets::kind("pods")?;
+        let in_pod = |one: &Value| json!({"spec": {"containers": [one]}});
         let merged = Patch::read(PatchType::Strategic, in_pod(&fields).to_string().as_bytes())
             .and_then(|patch| patch.apply(kind, in_pod(container)))
             .map_err(|error| anyhow!("{name}: {}", error.message))?;
-        *container = merged["spec"]["containers"][0].clone();
+        *container = Pod::new(&merged).spec().containers().json()[0].clone();
         Ok(())
     }
 }

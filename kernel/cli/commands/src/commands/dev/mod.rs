@@ -18,7 +18,7 @@ use futures::{
 };
 use project::{Built, Project};
 use run_id::RunId;
-use sampan_api::rpc;
+use sampan_api::{rpc, views::Event};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Global, Session, WatchEvent, failure};
@@ -79,19 +79,9 @@ trait Deployer {
 
 pub async fn run(args: DevArgs, global: &Global, binary: &dyn Binary) -> Result<ExitCode> {
     let project = Project::find()?;
-    if project.is_plugin {
-        ensure!(
-            args.port.is_none(),
-            "--port is for workloads, and this folder has a plugin"
-        );
-    } else {
-        let has_flags = args.slot.is_some() || args.plugin_config.is_some() || !args.grant.is_empty();
-        ensure!(
-            !has_flags,
-            "--slot, --plugin-config and --grant are for plugins, and this folder has a workload"
-        );
-    }
+    check_flags(&args, &project)?;
     project.check_toolchain().await?;
+
     if !args.throwaway && global.context.is_none() {
         ensure!(
             global.server.is_none() && global.config.is_none() && !global.impersonation.is_set(),
@@ -101,24 +91,21 @@ pub async fn run(args: DevArgs, global: &Global, binary: &dyn Binary) -> Result<
         workload::listen(args.port).await?;
         return binary.run_again_on_throwaway_cluster("--throwaway");
     }
+
     // A closed pipe must not keep the command from cleaning up.
     sampan_system::process::ignore_sigpipe();
-    let listen = |signal| Listener::new(signal).context("cannot wait for signals");
-    let mut signals = vec![listen(Signal::Interrupt)?, listen(Signal::Terminate)?];
-    if !sampan_system::process::is_sighup_ignored() {
-        signals.push(listen(Signal::Hangup)?);
-    }
+    let mut signals = stop_signals().context("cannot wait for signals")?;
     let mut stop = async || drop(future::select_all(signals.iter_mut().map(|signal| signal.recv().boxed())).await);
+
     let session = global.session()?;
     session.reach().await?;
-    if args.throwaway {
-        workload::create_namespace(&session).await?;
-    }
     let run = if args.throwaway {
+        workload::create_namespace(&session).await?;
         RunId::random()
     } else {
         RunId::of_project()?
     };
+
     let deployer: Box<dyn Deployer + '_> = if project.is_plugin {
         Box::new(plugin::Plugin::new(&args, &run.id, global, session.clone()))
     } else {
@@ -133,6 +120,7 @@ pub async fn run(args: DevArgs, global: &Global, binary: &dyn Binary) -> Result<
         ended = deployer.follow() => ended,
         () = print_warnings(&session, (!args.throwaway).then_some(&*deployer)) => Ok(()),
     };
+
     if !args.throwaway {
         const LEFT: &str = "something of this run may be left on the cluster: another run in this folder takes it over";
         tokio::select! {
@@ -145,8 +133,34 @@ pub async fn run(args: DevArgs, global: &Global, binary: &dyn Binary) -> Result<
     ended.map(|()| ExitCode::SUCCESS)
 }
 
+fn check_flags(args: &DevArgs, project: &Project) -> Result<()> {
+    if project.is_plugin {
+        ensure!(
+            args.port.is_none(),
+            "--port is for workloads, and this folder has a plugin"
+        );
+    } else {
+        let has_flags = args.slot.is_some() || args.plugin_config.is_some() || !args.grant.is_empty();
+        ensure!(
+            !has_flags,
+            "--slot, --plugin-config and --grant are for plugins, and this folder has a workload"
+        );
+    }
+    Ok(())
+}
+
+/// Listens for the signals that end a run.
+fn stop_signals() -> std::io::Result<Vec<Listener>> {
+    let mut signals = vec![Listener::new(Signal::Interrupt)?, Listener::new(Signal::Terminate)?];
+    if !sampan_system::process::is_sighup_ignored() {
+        signals.push(Listener::new(Signal::Hangup)?);
+    }
+    Ok(signals)
+}
+
 async fn deploy_each_save(project: &Project, deployer: &dyn Deployer, session: &Session) -> Result<()> {
-    let (mut saves, mut has_version) = (Saves::new()?, false);
+    let mut saves = Saves::new()?;
+    let mut has_version = false;
     loop {
         let deployed = async { deployer.deploy(&project.build().await?).await }.await;
         let is_away = deployed.as_ref().is_err_and(failure::is_unreachable);
@@ -191,17 +205,22 @@ async fn until_unreachable(session: &Session) -> Result<()> {
 /// ends.
 async fn print_warnings(session: &Session, deployer: Option<&dyn Deployer>) {
     let namespace = if deployer.is_some() { &*session.namespace } else { "" };
-    let (mut watcher, mut is_new) = (
-        session.watch(rpc::Selection::within("events", namespace), 0),
-        deployer.is_none(),
-    );
+    let mut watcher = session.watch(rpc::Selection::within("events", namespace), 0);
+    let mut is_new = deployer.is_none();
+
     loop {
         match watcher.next().await {
-            Ok(WatchEvent::Added(event)) if is_new && event.text("/type") == "Warning" => {
+            Ok(WatchEvent::Added(event)) if is_new && Event::new(&event.value).type_() == "Warning" => {
                 if deployer.is_none_or(|deployer| deployer.is_concerned_by(&event)) {
-                    let fields = ["/involvedObject/kind", "/involvedObject/name", "/reason", "/message"];
-                    let [kind, name, reason, message] = fields.map(|field| event.text(field));
-                    terminal::warn(&format!("{}/{name}: {reason}: {message}", kind.to_lowercase()));
+                    let event = Event::new(&event.value);
+                    let about = event.involved_object();
+                    let kind = about.kind().to_lowercase();
+                    terminal::warn(&format!(
+                        "{kind}/{}: {}: {}",
+                        about.name(),
+                        event.reason(),
+                        event.message()
+                    ));
                 }
             }
             Ok(WatchEvent::Synced(_)) => is_new = true,

@@ -9,6 +9,7 @@ use futures::{FutureExt, future::LocalBoxFuture};
 use sampan_api::{
     plugin::{RESOURCE, World},
     rpc,
+    views::{self, Event},
 };
 use sampan_authoring::component;
 use sampan_manifests::doc::Doc;
@@ -57,6 +58,7 @@ impl<'a> Plugin<'a> {
                 .flat_map(|config| ["--plugin-config", config]),
         );
         settings.extend(self.args.grant.iter().flat_map(|grant| ["--grant", grant]));
+
         let manifests = project::manifests_path();
         if !built.is_tested {
             let objects = Vec::from_iter(manifests.into_iter().flat_map(|path| ["-f", path]));
@@ -66,6 +68,7 @@ impl<'a> Plugin<'a> {
         if let Some(path) = manifests.filter(|_| self.args.throwaway) {
             apply::run(&arguments(&["-R", "-f", path])?, &self.session).await?;
         }
+
         // The name stays when the project is renamed, so that its versions replace each other.
         let first_name = self.name.borrow().clone();
         let (name, slot, mode): (_, _, &[&str]) = if self.args.throwaway {
@@ -73,10 +76,12 @@ impl<'a> Plugin<'a> {
             let slot = self.slot(built, &name).await?;
             (name, slot, &["--activate", "--yes"])
         } else {
-            let (name, slot) = (format!("dev-{}", self.run), self.slot(built, &built.name).await?);
+            let name = format!("dev-{}", self.run);
+            let slot = self.slot(built, &built.name).await?;
             self.check_slot(&slot, &name).await?;
             (name, slot, &["--shadow"])
         };
+
         self.name.replace(Some(name.clone()));
         self.command(
             &[
@@ -87,6 +92,7 @@ impl<'a> Plugin<'a> {
             .concat(),
         )
         .await?;
+
         if self.args.throwaway && self.loaded.borrow().is_empty() {
             let variable = |name| format!("{name}={}", std::env::var(name).unwrap_or_default());
             println!(
@@ -95,6 +101,7 @@ impl<'a> Plugin<'a> {
                 variable("KUBECONFIG")
             );
         }
+
         self.loaded.send_replace(name);
         Ok(())
     }
@@ -123,8 +130,12 @@ impl<'a> Plugin<'a> {
     /// Checks that a shadow has a plugin to be compared with, and displaces no other shadow.
     async fn check_slot(&self, slot: &str, own: &str) -> Result<()> {
         let mut plugins = self.session.list(&rpc::Selection::of(RESOURCE)).await?.objects;
-        plugins.retain(|plugin| plugin.text("/spec/slot") == slot && plugin.name() != own);
-        let with_mode = |mode: &str| plugins.iter().find(|plugin| plugin.text("/spec/mode") == mode);
+        plugins.retain(|plugin| views::Plugin::new(&plugin.value).spec().slot() == slot && plugin.name() != own);
+        let with_mode = |mode: &str| {
+            plugins
+                .iter()
+                .find(|plugin| views::Plugin::new(&plugin.value).spec().mode() == mode)
+        };
         if let Some(shadow) = with_mode("Shadow") {
             bail!(
                 "the slot {slot} has the shadow {0} already: end it with `sampan plugin remove {0}`",
@@ -189,7 +200,7 @@ impl Deployer for Plugin<'_> {
     }
 
     fn is_concerned_by(&self, event: &Doc) -> bool {
-        self.name.borrow().as_deref() == Some(event.text("/involvedObject/name"))
+        self.name.borrow().as_deref() == Some(Event::new(&event.value).involved_object().name())
     }
 
     fn remove(&self) -> LocalBoxFuture<'_, Result<()>> {

@@ -4,8 +4,11 @@ use crate::{
     time_limit::within,
 };
 use anyhow::{Context, Result};
-use sampan_api::rpc;
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_api::{
+    rpc,
+    views::{Container, ObjectMeta, Pod},
+};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::columns::pod_is_ready;
 use sampan_session::{Session, WatchEvent, failure};
@@ -116,44 +119,42 @@ impl Pods {
     fn review(&self, state: &mut State) {
         let Some(expected) = &state.expected else { return };
         self.has_none.set(state.pods.is_empty());
+
+        let pods = state.pods.values().map(|pod| Pod::new(&pod.value));
+        let live = pods.filter(|pod| !pod.metadata().has(ObjectMeta::DELETION_TIMESTAMP));
         let repository = expected.image.split_inclusive(':').next().unwrap_or_default();
-        let live = || {
-            state
-                .pods
-                .values()
-                .filter(|pod| pod.at("/metadata/deletionTimestamp").is_null())
-        };
-        let ready = live().filter(|pod| pod_is_ready(&pod.value)).filter_map(|pod| {
-            let mut containers = list(&pod.value, "/spec/containers").iter();
-            Some((
-                pod,
-                containers.find(|container| text(container, "/image").starts_with(repository))?,
-            ))
+        let ready = live.clone().filter(|pod| pod_is_ready(pod.json())).filter_map(|pod| {
+            let mut containers = pod.spec().containers().iter();
+            let own = containers.find(|container| container.image().starts_with(repository))?;
+            Some((pod.metadata(), own))
         });
-        let is_expected = |container| text(container, "/image") == expected.image;
+
+        let is_expected = |container: &Container<'_>| container.image() == expected.image;
         let chosen = ready.max_by_key(|(pod, container)| {
             (
                 is_expected(container),
-                pod.text("/metadata/creationTimestamp"),
+                pod.creation_timestamp(),
                 pod.name() == state.announced,
             )
         });
         self.serving.send_replace(chosen.map(|(pod, container)| {
-            let port = container
-                .pointer("/ports/0/containerPort")
-                .and_then(|port| u16::try_from(port.as_u64()?).ok());
+            let port = container.ports().first();
+            let port = port.and_then(|port| u16::try_from(port.container_port()).ok());
             (pod.name().to_owned(), port.unwrap_or(DEFAULT_PORT))
         }));
-        for problem in live()
+
+        for problem in live
             .filter_map(problem)
             .filter(|problem| state.reported.insert(problem.clone()))
         {
             terminal::warn(&problem);
         }
+
         if let Some((pod, _)) =
             chosen.filter(|(pod, container)| is_expected(container) && pod.name() != state.announced)
         {
-            let (name, after) = (repository.trim_end_matches(':'), expected.built.elapsed().as_secs_f64());
+            let name = repository.trim_end_matches(':');
+            let after = expected.built.elapsed().as_secs_f64();
             println!(
                 "{name} answers at http://{}, {after:.2} s after its build",
                 self.address
@@ -165,7 +166,8 @@ impl Pods {
     pub async fn forward(&self, listener: &TcpListener) -> Result<()> {
         loop {
             let (stream, _) = listener.accept().await.context("cannot accept a connection")?;
-            let (mut serving, session) = (self.serving.subscribe(), self.session.clone());
+            let mut serving = self.serving.subscribe();
+            let session = self.session.clone();
             sampan_tasks::spawn(async move {
                 let found = within(TIMEOUT, serving.wait_for(Option::is_some)).await;
                 let Some((pod, port)) = found.ok().and_then(Result::ok).and_then(|found| found.clone()) else {
@@ -213,16 +215,19 @@ impl Pods {
 }
 
 /// Returns the words for why a pod does not run.
-fn problem(pod: &Doc) -> Option<String> {
-    let scheduled = pod.condition("PodScheduled");
-    let statuses = ["/status/initContainerStatuses", "/status/containerStatuses"].map(|field| list(&pod.value, field));
-    let mut waits = statuses.into_iter().flatten().map(|status| &status["state"]["waiting"]);
-    let cause = waits.find(|waiting| waiting.is_object() && !STARTING.contains(&text(waiting, "/reason")));
-    let cause = cause.or((scheduled["status"] == "False").then_some(scheduled))?;
-    Some(format!(
-        "the pod {} waits: {}: {}",
-        pod.name(),
-        text(cause, "/reason"),
-        text(cause, "/message")
-    ))
+fn problem(pod: Pod<'_>) -> Option<String> {
+    let status = pod.status();
+    let words = |reason, message| format!("the pod {} waits: {reason}: {message}", pod.metadata().name());
+
+    let containers = status
+        .init_container_statuses()
+        .iter()
+        .chain(status.container_statuses());
+    let mut waits = containers.map(|container| container.state().waiting());
+    if let Some(waiting) = waits.find(|waiting| waiting.is_set() && !STARTING.contains(&waiting.reason())) {
+        return Some(words(waiting.reason(), waiting.message()));
+    }
+
+    let scheduled = status.conditions().iter().find(|one| one.type_() == "PodScheduled")?;
+    (scheduled.status() == "False").then(|| words(scheduled.reason(), scheduled.message()))
 }

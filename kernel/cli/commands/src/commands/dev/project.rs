@@ -96,12 +96,14 @@ impl Project {
         for (program, remedy) in programs {
             ensure!(path_of(program).is_some(), "{program} is not on the PATH: {remedy}");
         }
+
         if self.language == Language::Javascript {
             ensure!(
                 Path::new("node_modules").exists(),
                 "jco is not in this folder yet: install it with `npm install`"
             );
         }
+
         if self.language == Language::Rust {
             let target = self.rust_target();
             let libraries = output("rustc", &["--print", "target-libdir", "--target", target]).await?;

@@ -76,7 +76,8 @@ impl Saves {
                 self.root.display()
             )
         };
-        let (mut files, mut open) = (Files::new(), vec![fs::read_dir(&self.root).with_context(gone)?]);
+        let mut files = Files::new();
+        let mut open = vec![fs::read_dir(&self.root).with_context(gone)?];
         while let Some(entries) = open.pop() {
             // A file may vanish at any time, as in an editor's save.
             for entry in entries

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     Binary,
+    any_object::{CRON_TEMPLATE_PATH, METADATA, SPEC, TEMPLATE_PATH, below_mut, metadata_of},
     commands::{
         apply::{self, recreate},
         delete::in_background,
@@ -15,7 +16,10 @@ use crate::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use futures::{FutureExt, future::LocalBoxFuture};
-use sampan_api::{Key, rpc};
+use sampan_api::{
+    Key, rpc,
+    views::{Container, Event, ObjectMeta, PodSpec, PodTemplateSpec},
+};
 use sampan_manifests::doc::Doc;
 use sampan_oci::{Digest, wasm};
 use sampan_output::terminal;
@@ -27,7 +31,7 @@ use tokio::net::TcpListener;
 const DEFAULT_PORT: u16 = 3000;
 
 /// The places of a pod's metadata and spec: in a pod, in a workload's template, and in a CronJob.
-const TEMPLATES: [&str; 3] = ["", "/spec/template", "/spec/jobTemplate/spec/template"];
+const TEMPLATES: [&[&str]; 3] = [&[], TEMPLATE_PATH, CRON_TEMPLATE_PATH];
 
 pub struct Workload<'a> {
     session: Session,
@@ -72,13 +76,16 @@ impl<'a> Workload<'a> {
     }
 
     async fn deploy_version(&self, built: &Built) -> Result<()> {
-        let (session, name, shown) = (&self.session, &built.name, built.file.display());
+        let session = &self.session;
+        let name = &built.name;
+        let shown = built.file.display();
         let bytes = wasm::read(&built.file)?;
         let warning = self
             .binary
             .check_wasm(&bytes)
             .with_context(|| format!("{shown} cannot run"))?;
         warning.inspect(|warning| terminal::warn(&format!("{shown}: {warning}")));
+
         let image = format!("{name}{}{}", self.tag_prefix, &Digest::of(&bytes).hex()[..12]);
         let mut sorted = apply::sort(project::manifests()?, None, session)?;
         sorted.unknown.pop().map_or(Ok(()), Err)?;
@@ -91,13 +98,16 @@ impl<'a> Workload<'a> {
             uses > 0,
             "no container of the manifests has the image {name}: name it as in `image: {name}:1`"
         );
+
         for ready in &sorted.ready {
             self.check(&ready.doc)
                 .await
                 .map_err(|error| failure::locate(&ready.manifest, error))?;
         }
+
         image::load_for_development(&image, &bytes, session).await?;
-        let (mut applied, mut has_changed) = (BTreeSet::new(), false);
+        let mut applied = BTreeSet::new();
+        let mut has_changed = false;
         for apply::Ready { manifest, doc } in &sorted.ready {
             applied.insert(doc.identity());
             self.objects.borrow_mut().insert(doc.identity());
@@ -114,6 +124,7 @@ impl<'a> Workload<'a> {
                 has_changed = true;
             }
         }
+
         let dropped = Vec::from_iter(self.objects.borrow().difference(&applied).cloned());
         self.pods.expect(Version {
             image,
@@ -125,6 +136,10 @@ impl<'a> Workload<'a> {
         self.delete(dropped).await
     }
 
+    fn is_own(&self, doc: &Doc) -> bool {
+        metadata_of(&doc.value).labels().get(LABEL) == Some(&self.pods.run)
+    }
+
     /// Refuses an object before any is changed: an invalid one, or one that this run has not made and would later delete.
     async fn check(&self, doc: &Doc) -> Result<()> {
         // The same manifests may create the object's namespace or kind.
@@ -134,12 +149,13 @@ impl<'a> Workload<'a> {
             .find(&doc.key())
             .await
             .or_else(|error| if is_missing(&error) { Ok(None) } else { Err(error) })?;
-        if found.is_some_and(|found| found.value["metadata"]["labels"][LABEL] != *self.pods.run) {
+        if found.is_some_and(|found| !self.is_own(&found)) {
             bail!(
                 "{} exists, and this `sampan dev` has not made it: choose another namespace with -n, or take it out of the manifests",
                 doc.full_name()
             );
         }
+
         let dry_run = WriteOptions {
             dry_run: true,
             ..WriteOptions::default()
@@ -155,7 +171,7 @@ impl<'a> Workload<'a> {
         for key in keys {
             let found = self.session.find(&key).await;
             let deleted = match found {
-                Ok(Some(doc)) if doc.value["metadata"]["labels"][LABEL] == *self.pods.run => self
+                Ok(Some(doc)) if self.is_own(&doc) => self
                     .session
                     .delete(in_background(&doc))
                     .await
@@ -176,7 +192,8 @@ impl<'a> Workload<'a> {
 
     /// Removes this run's images from the nodes, except one. A node keeps an image that a pod uses.
     async fn remove_images(&self, kept: Option<String>) -> Result<()> {
-        let (session, mut result) = (&self.session, Ok(()));
+        let session = &self.session;
+        let mut result = Ok(());
         let listed = session
             .once(session.runtime().list_images(rpc::ListImagesRequest::default()))
             .await?;
@@ -236,7 +253,7 @@ impl Deployer for Workload<'_> {
 
     fn is_concerned_by(&self, event: &Doc) -> bool {
         // The names of ReplicaSets and the like begin with their owner's.
-        let name = event.text("/involvedObject/name");
+        let name = Event::new(&event.value).involved_object().name();
         let is_named =
             |key: &Key| name == &*key.name || name.rsplit_once('-').is_some_and(|(owner, _)| owner == &*key.name);
         self.pods.contains(name) || self.objects.borrow().iter().any(is_named)
@@ -265,23 +282,20 @@ impl Deployer for Workload<'_> {
 /// Gives an object and its pods the label of the run, and its containers of the project the image. Returns the number of these.
 fn mark(doc: &mut Doc, name: &str, image: &str, run: &str) -> usize {
     let mut count = 0;
-    for pointer in TEMPLATES {
-        let Some(template) = doc.value.pointer_mut(pointer) else {
+    for path in TEMPLATES {
+        let Some(template) = below_mut(&mut doc.value, path) else {
             continue;
         };
-        if pointer.is_empty() || template["spec"]["containers"].is_array() {
+        if path.is_empty() || PodTemplateSpec::new(template).spec().containers().json().is_array() {
             set_label(template, run);
         }
-        for list in ["/spec/containers", "/spec/initContainers"] {
-            let containers = template
-                .pointer_mut(list)
-                .and_then(Value::as_array_mut)
-                .into_iter()
-                .flatten();
-            for container in
-                containers.filter(|container| container["image"].as_str().is_some_and(|own| is_named(own, name)))
-            {
-                (container["image"], container["imagePullPolicy"]) = (image.into(), "Never".into());
+
+        for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+            let containers = below_mut(template, &[SPEC, list.name]).and_then(Value::as_array_mut);
+            let containers = containers.into_iter().flatten();
+            for container in containers.filter(|container| is_named(Container::new(container).image(), name)) {
+                container[Container::IMAGE] = image.into();
+                container[Container::IMAGE_PULL_POLICY] = Container::IMAGE_PULL_POLICY_NEVER.into();
                 count += 1;
             }
         }
@@ -292,8 +306,9 @@ fn mark(doc: &mut Doc, name: &str, image: &str, run: &str) -> usize {
 /// The server refuses metadata and labels that are no maps, and names the field.
 fn set_label(object: &mut Value, run: &str) {
     let is_map = |value: &Value| value.is_object() || value.is_null();
-    if is_map(&object["metadata"]) && is_map(&object["metadata"]["labels"]) {
-        object["metadata"]["labels"][LABEL] = run.into();
+    let metadata = metadata_of(object);
+    if is_map(metadata.json()) && is_map(metadata.labels().json()) {
+        object[METADATA][ObjectMeta::LABELS][LABEL] = run.into();
     }
 }
 

@@ -2,9 +2,13 @@
 pub mod unified;
 
 use super::apply::{Ready, ServerSideArgs, sort};
+use crate::any_object::{METADATA, api_version_of};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_api::rpc::FieldValidation;
+use sampan_api::{
+    rpc::FieldValidation,
+    views::{ObjectMeta, Secret},
+};
 use sampan_manifests::{
     doc::{Doc, LAST_APPLIED},
     manifest::Files,
@@ -136,7 +140,7 @@ impl Difference {
         let context = terminal::context().map_or_else(String::new, |name| name.replace('/', "_") + ":");
         let name = format!(
             "{context}{}.{}.{}.{}",
-            merged.text("/apiVersion").replace('/', "."),
+            api_version_of(&merged.value).replace('/', "."),
             merged.kind.kind,
             merged.namespace(),
             merged.name()
@@ -155,12 +159,14 @@ impl Difference {
 /// Formats an object without the annotation that repeats the manifest.
 fn shown(doc: Doc) -> Result<String> {
     let mut doc = doc.without_managed_fields();
-    if let Some(metadata) = doc.value["metadata"].as_object_mut()
-        && let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut)
+    if let Some(metadata) = doc.value[METADATA].as_object_mut()
+        && let Some(annotations) = metadata
+            .get_mut(ObjectMeta::ANNOTATIONS.name)
+            .and_then(Value::as_object_mut)
     {
         annotations.remove(LAST_APPLIED);
         if annotations.is_empty() {
-            metadata.remove("annotations");
+            metadata.remove(ObjectMeta::ANNOTATIONS.name);
         }
     }
     Ok(yaml::to_text(&doc.value)?)
@@ -168,11 +174,14 @@ fn shown(doc: Doc) -> Result<String> {
 
 /// Replaces the values of a Secret by asterisks, which still say which of them differ.
 fn mask(live: Option<&mut Value>, merged: &mut Value) {
-    let (mut no_live, mut no_merged) = (Map::new(), Map::new());
-    let live = live.and_then(|live| live.get_mut("data")?.as_object_mut());
+    let mut no_live = Map::new();
+    let live = live.and_then(|live| live.get_mut(Secret::DATA.name)?.as_object_mut());
     let live = live.unwrap_or(&mut no_live);
-    let merged = merged.get_mut("data").and_then(Value::as_object_mut);
+
+    let mut no_merged = Map::new();
+    let merged = merged.get_mut(Secret::DATA.name).and_then(Value::as_object_mut);
     let merged = merged.unwrap_or(&mut no_merged);
+
     for (key, new) in merged.iter_mut() {
         let old = live.get_mut(key);
         let differs = old.as_deref().is_some_and(|old| *old != *new);

@@ -3,7 +3,8 @@ use similar::TextDiff;
 
 /// Returns the changes from one text to another, without the lines that name the files. It is empty if there are none.
 pub fn diff(old: &str, new: &str) -> String {
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<&str> = old.lines().collect();
+    let new: Vec<&str> = new.lines().collect();
     TextDiff::from_slices(&old, &new).unified_diff().to_string()
 }
 

@@ -11,7 +11,8 @@ use serde_json::Value;
 /// If the server cannot be asked, or there is no such field.
 pub fn explain(kind: &KindInfo, names: &[&str], recursive: bool) -> Result<String> {
     let root = sampan_session::discovery::schema(kind)?;
-    let (mut schema, mut path, mut out) = (&root, kind.singular.to_owned(), header(kind));
+    let mut schema = &root;
+    let mut path = kind.singular.to_owned();
     let mut heading = String::new();
     for name in names {
         let parent = element(schema);
@@ -23,6 +24,8 @@ pub fn explain(kind: &KindInfo, names: &[&str], recursive: bool) -> Result<Strin
         path = format!("{path}.{name}");
         heading = format!("FIELD: {name} {}\n\n", type_of(parent, name));
     }
+
+    let mut out = header(kind);
     out.push_str(&format!("{heading}DESCRIPTION:\n"));
     describe(schema, &mut out);
     if entries(element(schema), "/properties").next().is_some() {

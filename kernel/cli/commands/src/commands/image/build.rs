@@ -74,6 +74,7 @@ async fn pack(args: &BuildArgs, reference: &Reference, archive: &Path, binary: &
             "the files of {shown} have no modes on Windows: build in WSL 2, or use `docker save` and `sampan image load`"
         );
     }
+
     if args.file.is_some() || args.rootfs || !args.build_arg.is_empty() {
         bail!("{shown} is not a directory: -f, --build-arg and --rootfs are for directories");
     }
@@ -83,6 +84,7 @@ async fn pack(args: &BuildArgs, reference: &Reference, archive: &Path, binary: &
     if args.has_settings() {
         bail!("a Wasm image cannot have an entrypoint, environment or other settings: specify them in the pod");
     }
+
     let bytes = wasm::read(&args.path)?;
     match binary.check_wasm(&bytes) {
         Ok(None) => {}

@@ -116,15 +116,18 @@ async fn upload(file: Option<&Path>, node: &str, work: &str, session: &Session) 
             (Box::pin(file), metadata.len())
         }
     };
+
     let bar = progress::bytes("loading", total);
     let failure = Arc::new(Mutex::new(None));
     let (sent, last_byte) = oneshot::channel();
     let chunks = chunks(reader, sent, node.to_owned(), bar.clone(), failure.clone());
+
     // The stream cannot be sent again to another server.
     session.find_server().await;
     // No timeout: the archive may be large, and the disk slow.
     let mut runtime = session.runtime();
     let answer = with_progress(runtime.load_image(chunks), last_byte, &bar, work).await;
+
     if let Some(error) = failure.lock().ok().and_then(|mut failure| failure.take()) {
         return Err(error).context("cannot read the archive");
     }
@@ -167,7 +170,9 @@ fn chunks(
     failure: Failure,
 ) -> impl Stream<Item = LoadImageRequest> + Send + 'static {
     stream::unfold((reader, sent), move |(mut reader, sent)| {
-        let (node, bar, failure) = (node.clone(), bar.clone(), failure.clone());
+        let node = node.clone();
+        let bar = bar.clone();
+        let failure = failure.clone();
         async move {
             let mut data = vec![0; CHUNK];
             let mut filled = 0;
@@ -183,11 +188,13 @@ fn chunks(
                     }
                 }
             }
+
             if filled == 0 {
                 // Fails if the call has already ended.
                 let _ = sent.send(());
                 return None;
             }
+
             data.truncate(filled);
             bar.inc(filled as u64);
             Some((

@@ -141,9 +141,11 @@ async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()
         .await?;
     warn_of_metadata(response.metadata());
     let mut stream = response.into_inner();
+
     let bars = MultiProgress::new();
     let mut nodes: BTreeMap<String, ProgressBar> = BTreeMap::new();
-    let (mut digests, mut had_it) = (BTreeMap::new(), Vec::new());
+    let mut digests = BTreeMap::new();
+    let mut had_it = Vec::new();
     // An error comes last: the nodes before it have the image.
     let ended = loop {
         let step = match stream.message().await {
@@ -151,6 +153,7 @@ async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()
             Ok(None) => break Ok(()),
             Err(status) => break Err(session.error(status)),
         };
+
         // A node that asks no registry reports only the result.
         had_it.extend((!step.digest.is_empty() && !nodes.contains_key(&step.node)).then(|| step.node.clone()));
         let bar = nodes
@@ -162,6 +165,7 @@ async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()
             digests.insert(step.node.clone(), step.digest);
         }
     };
+
     for (node, digest) in &digests {
         println!("{} pulled on {node}: {digest}", args.image);
     }
@@ -175,6 +179,7 @@ async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()
             "node {node}{others} had the image already: --always asks the registry for a newer one"
         ));
     }
+
     if ended.is_ok() && digests.is_empty() {
         bail!("the server ended the pull of {} without a result", args.image);
     }
@@ -201,11 +206,13 @@ async fn list(args: ListArgs, session: &Session) -> Result<()> {
         .await?;
     warn_of(&problems);
     images.sort_by(|a, b| (&a.name, &a.node).cmp(&(&b.name, &b.node)));
+
     if args.quiet {
         let digests: std::collections::BTreeSet<_> = images.iter().map(|image| image.digest.as_str()).collect();
         digests.iter().for_each(|digest| println!("{digest}"));
         return Ok(());
     }
+
     let value = || -> Value {
         let item = |image: &rpc::Image| {
             json!({"name": image.name, "digest": image.digest, "size": image.size, "kind": image.kind,

@@ -79,23 +79,28 @@ async fn ship(args: &ShipArgs, global: &Global) -> Result<()> {
         "the shipper runs in {NAMESPACE} and sends the logs of all namespaces: leave out --namespace"
     );
     ensure!(args.log_dir.starts_with('/'), "--log-dir must be an absolute path");
+
     let flags = &args.write_flags;
     if args.stop {
         return stop(flags, &global.session()?).await;
     }
+
     let image = sampan_oci::artifact::builtin_name(sampan_addons::SHIPPER_IMAGE);
     let Some(to) = &args.to else {
         load_component(&image, sampan_addons::SHIPPER, &global.session()?).await?;
         println!("Loaded image: {image}");
         return Ok(());
     };
+
     let receiver = args.receiver.read(to)?;
     for warning in [receiver.warning(), receiver.loopback_warning()].into_iter().flatten() {
         terminal::warn(warning);
     }
+
     let switches = [("PARSE_JSON", args.parse_json), ("JOIN_TRACES", args.join_traces)];
     let objects = objects::all(&receiver, &image, &args.log_dir, &switches);
     let mut docs = objects.into_iter().map(Doc::new).collect::<Result<Vec<_>, _>>()?;
+
     if flags.on_client() {
         if flags.output.is_none() {
             docs.iter().try_for_each(|doc| flags.print_result(doc, "created"))?;
@@ -108,6 +113,7 @@ async fn ship(args: &ShipArgs, global: &Global) -> Result<()> {
         }
         apply(&mut docs, flags, &session).await?;
     }
+
     if let Some(format) = &flags.output {
         print!("{}", format.many(&docs, true)?);
     } else if !flags.on_client() && !flags.on_server() {

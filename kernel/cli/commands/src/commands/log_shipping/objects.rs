@@ -1,6 +1,7 @@
 //! The objects of the log shipper. Its variables and paths are those that `images/shipper/src/main.rs` reads.
 use super::receiver::Receiver;
 use base64::{Engine, prelude::BASE64_STANDARD};
+use sampan_api::views::{ClusterRole, ClusterRoleBinding, DaemonSet, ObjectMeta, Secret};
 use sampan_oci::Digest;
 use serde_json::{Map, Value, json};
 
@@ -17,7 +18,8 @@ const READINESS_PORT: u16 = 24290;
 
 /// Returns the objects without content, in the order of their creation.
 pub fn identities() -> [Value; 5] {
-    let (labels, rbac) = (json!({"app": NAME}), format!("{RBAC}/v1"));
+    let labels = json!({"app": NAME});
+    let rbac = format!("{RBAC}/v1");
     let namespaced = json!({"name": NAME, "namespace": NAMESPACE, "labels": labels});
     let of_cluster = json!({"name": ROLE, "labels": labels});
     [
@@ -32,20 +34,23 @@ pub fn identities() -> [Value; 5] {
 /// Returns the objects. Each of `switches` is a variable, which is set if it is true.
 pub fn all(receiver: &Receiver, image: &str, log_dir: &str, switches: &[(&str, bool)]) -> [Value; 5] {
     let [account, mut role, mut binding, mut secret, mut set] = identities();
-    role["rules"] = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
-    binding["roleRef"] = json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": ROLE});
-    binding["subjects"] = json!([{"kind": "ServiceAccount", "name": NAME, "namespace": NAMESPACE}]);
+    role[ClusterRole::RULES] = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
+    binding[ClusterRoleBinding::ROLE_REF] = json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": ROLE});
+    binding[ClusterRoleBinding::SUBJECTS] = json!([{"kind": "ServiceAccount", "name": NAME, "namespace": NAMESPACE}]);
+
     let data = receiver.data.iter();
     let data = data.map(|(key, value)| ((*key).to_owned(), json!(BASE64_STANDARD.encode(value))));
-    secret["data"] = data.collect::<Map<_, _>>().into();
+    secret[Secret::DATA] = data.collect::<Map<_, _>>().into();
+
     // Authorities are read at the start, so other ones need new pods.
     let authorities = Digest::of(receiver.data.get("ca.crt").map_or("", String::as_str).as_bytes());
     let mut metadata = json!({"labels": {"app": NAME}, "annotations": {"checksum/ca": authorities.hex()}});
     if let Some(proxy) = receiver.data.get("proxy") {
         // Another proxy needs new pods too. Its password stays out, since even a checksum would allow guessing it.
-        metadata["annotations"]["proxy"] = json!(proxy.rsplit('@').next());
+        metadata[ObjectMeta::ANNOTATIONS]["proxy"] = json!(proxy.rsplit('@').next());
     }
-    set["spec"] = json!({
+
+    set[DaemonSet::SPEC] = json!({
         "selector": {"matchLabels": {"app": NAME}},
         // A node that lacks the image or is down must not hold up the others.
         "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "100%"}},
@@ -72,6 +77,7 @@ fn pod(receiver: &Receiver, image: &str, log_dir: &str, switches: &[(&str, bool)
         let source = json!({"secretKeyRef": {"name": NAME, "key": "proxy"}});
         env.extend(["HTTP_PROXY", "HTTPS_PROXY"].map(|name| json!({"name": name, "valueFrom": source})));
     }
+
     let security =
         json!({"readOnlyRootFilesystem": true, "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
     let container = json!({
@@ -84,6 +90,7 @@ fn pod(receiver: &Receiver, image: &str, log_dir: &str, switches: &[(&str, bool)
             {"name": "receiver", "mountPath": "/etc/receiver", "readOnly": true},
         ],
     });
+
     let of_node = |name: &str| json!({"path": format!("{log_dir}/{name}"), "type": "DirectoryOrCreate"});
     json!({
         "serviceAccountName": NAME, "priorityClassName": "system-node-critical", "enableServiceLinks": false,

@@ -102,6 +102,7 @@ impl ReceiverArgs {
     /// If the URL is invalid, or a file cannot be read.
     pub fn read(&self, to: &str) -> Result<Receiver> {
         let (protocol, url) = self.endpoint(to)?;
+
         let mut data = BTreeMap::new();
         data.extend(self.username.clone().map(|name| ("username", name)));
         for (key, file) in [
@@ -116,18 +117,21 @@ impl ReceiverArgs {
             ensure!(is_one_line, "{} must have one line of text", file.display());
             data.insert(key, line.to_owned());
         }
+
         if let Some(file) = &self.ca_file {
             let text = text_of(file)?;
             let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
             ensure!(has_certificate, "{} has no certificate in PEM", file.display());
             data.insert("ca.crt", text);
         }
+
         if let Some(proxy) = &self.proxy {
             let uri: Uri = proxy.parse().unwrap_or_default();
             let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
             ensure!(is_http, "--proxy must be a URL such as http://proxy.example:3128");
             data.insert("proxy", proxy.clone());
         }
+
         Ok(Receiver {
             protocol,
             url,
@@ -148,6 +152,7 @@ impl ReceiverArgs {
             !authority.as_str().contains('@'),
             "all who may read pods could read credentials in --to: use --username and --password-file"
         );
+
         let path = uri.path().trim_end_matches('/');
         let protocol = match (self.protocol, uri.port_u16()) {
             (Some(protocol), _) => protocol,
@@ -159,6 +164,7 @@ impl ReceiverArgs {
             (_, Some(4318)) => Protocol::Otlp,
             _ => bail!("the URL does not show the receiver's protocol: add --protocol elasticsearch, loki or otlp"),
         };
+
         let mut query: Vec<&str> = uri.query().into_iter().collect();
         let base = |suffix: &str| path.strip_suffix(suffix).unwrap_or(path);
         let path = match (protocol, self.index.as_deref()) {
@@ -170,6 +176,7 @@ impl ReceiverArgs {
             (Protocol::Loki, None) => format!("{}{LOKI_PATH}", base(LOKI_PATH)),
             (Protocol::Otlp, None) => format!("{}{OTLP_PATH}", base(OTLP_PATH)),
         };
+
         let url = format!("{scheme}://{authority}{path}?{}", query.join("&"));
         Ok((protocol, url.trim_end_matches('?').to_owned()))
     }

@@ -1,10 +1,20 @@
 //! Decides when `logs -f -l` ends: all its pods have finished, and no workload is about to replace them.
 use super::{LogsArgs, containers};
-use crate::remote;
+use crate::{
+    any_object::{TEMPLATE_PATH, below, kind_of, metadata_of, to_text_map},
+    remote,
+};
 use anyhow::Result;
-use sampan_api::{LabelSelector, rpc};
-use sampan_manifests::doc::{Doc, is_true, list, number, text, text_map};
+use sampan_api::{
+    LabelSelector, rpc,
+    views::{
+        ContainerStateTerminated, ContainerStatus, DaemonSet, Deployment, Job, ObjectMeta, Pod, PodTemplateSpec,
+        ReplicaSet, ReplicationController, StatefulSet,
+    },
+};
+use sampan_manifests::doc::{Doc, is_true};
 use sampan_session::{Session, WatchEvent, failure};
+use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashSet},
     time::Duration,
@@ -17,14 +27,21 @@ const MAX_DELAY: Duration = Duration::from_secs(2);
 /// The kinds of owners that [`WORKLOADS`] covers.
 const KNOWN_OWNERS: [&str; 5] = ["ReplicaSet", "StatefulSet", "DaemonSet", "ReplicationController", "Job"];
 
-/// The workloads that replace their pods, each with the field that says how many it wants.
-const WORKLOADS: [(&str, &str); 6] = [
-    ("deployments.apps", "/spec/replicas"),
-    ("statefulsets.apps", "/spec/replicas"),
-    ("daemonsets.apps", "/status/desiredNumberScheduled"),
-    ("replicasets.apps", "/spec/replicas"),
-    ("replicationcontrollers", "/spec/replicas"),
-    ("jobs.batch", "/spec/parallelism"),
+/// Returns the number of pods that a workload wants.
+type Wanted = fn(&Value) -> i64;
+
+/// The workloads that replace their pods.
+const WORKLOADS: [(&str, Wanted); 6] = [
+    ("deployments.apps", |one| Deployment::new(one).spec().replicas()),
+    ("statefulsets.apps", |one| StatefulSet::new(one).spec().replicas()),
+    ("daemonsets.apps", |one| {
+        DaemonSet::new(one).status().desired_number_scheduled()
+    }),
+    ("replicasets.apps", |one| ReplicaSet::new(one).spec().replicas()),
+    ("replicationcontrollers", |one| {
+        ReplicationController::new(one).spec().replicas()
+    }),
+    ("jobs.batch", |one| Job::new(one).spec().parallelism().unwrap_or(0)),
 ];
 
 /// The selected pods.
@@ -42,9 +59,9 @@ pub struct Pods {
 
 impl Pods {
     pub fn insert(&mut self, pod: &Doc, args: &LogsArgs) {
-        for owner in list(&pod.value, "/metadata/ownerReferences") {
+        for owner in metadata_of(&pod.value).owner_references() {
             self.may_be_replaced = true;
-            self.has_other_owner |= !KNOWN_OWNERS.contains(&text(owner, "/kind"));
+            self.has_other_owner |= !KNOWN_OWNERS.contains(&owner.kind());
         }
         if has_finished(pod, args) {
             self.unfinished.remove(pod.uid());
@@ -92,20 +109,24 @@ impl Pods {
 
 /// Returns whether the followed containers of a pod have ended for good. Others may run on.
 fn has_finished(pod: &Doc, args: &LogsArgs) -> bool {
+    let view = Pod::new(&pod.value);
     let has_ended = |container: &String| {
-        let end = &remote::pods::status(pod, container)["state"]["terminated"];
-        match pod.text("/spec/restartPolicy") {
-            "Never" => end.is_object(),
-            policy => policy == "OnFailure" && end["exitCode"] == 0,
+        let end = ContainerStatus::new(remote::pods::status(pod, container))
+            .state()
+            .terminated();
+        match view.spec().restart_policy() {
+            "Never" => end.is_set(),
+            policy => policy == "OnFailure" && end.has(ContainerStateTerminated::EXIT_CODE) && end.exit_code() == 0,
         }
     };
-    matches!(pod.text("/status/phase"), "Succeeded" | "Failed")
+    matches!(view.status().phase(), "Succeeded" | "Failed")
         || containers(args, pod, true).is_ok_and(|names| names.iter().all(has_ended))
 }
 
 /// Returns whether a workload wants pods with the selected labels; `None` if the user may not list all that could.
 async fn are_wanted(pods: &rpc::Selection, session: &Session) -> Result<Option<bool>> {
-    let (selector, mut wanted) = (LabelSelector::parse(&pods.label_selector)?, Some(false));
+    let selector = LabelSelector::parse(&pods.label_selector)?;
+    let mut wanted = Some(false);
     for (resource, replicas) in WORKLOADS {
         match session.list(&rpc::Selection::within(resource, &pods.namespace)).await {
             Err(error) if failure::is_forbidden(&error) => wanted = None,
@@ -119,23 +140,24 @@ async fn are_wanted(pods: &rpc::Selection, session: &Session) -> Result<Option<b
     Ok(wanted)
 }
 
-fn wants_pods(workload: &Doc, replicas: &str, selector: &LabelSelector) -> bool {
+fn wants_pods(workload: &Doc, replicas: Wanted, selector: &LabelSelector) -> bool {
     let is_over = ["Complete", "Failed", "Suspended"]
         .iter()
         .any(|name| is_true(&workload.value, name));
     !is_over
-        && number(&workload.value, replicas) > 0
-        && workload.text("/metadata/deletionTimestamp").is_empty()
+        && replicas(&workload.value) > 0
+        && !metadata_of(&workload.value).has(ObjectMeta::DELETION_TIMESTAMP)
         && selector.matches(&pod_labels(workload))
 }
 
 /// Returns the labels of a workload's pods. The Job controller adds some that are not in the template.
 fn pod_labels(workload: &Doc) -> BTreeMap<String, String> {
-    let mut labels = text_map(&workload.value, "/spec/template/metadata/labels");
-    if workload.text("/kind") == "Job" {
-        for (label, field) in [("job-name", "/metadata/name"), ("controller-uid", "/metadata/uid")] {
+    let template = PodTemplateSpec::new(below(&workload.value, TEMPLATE_PATH));
+    let mut labels = to_text_map(template.metadata().labels());
+    if kind_of(&workload.value) == "Job" {
+        for (label, value) in [("job-name", workload.name()), ("controller-uid", workload.uid())] {
             for prefix in ["", "batch.kubernetes.io/"] {
-                labels.insert(format!("{prefix}{label}"), workload.text(field).to_owned());
+                labels.insert(format!("{prefix}{label}"), value.to_owned());
             }
         }
     }
@@ -149,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_job_is_followed_until_it_is_over() {
-        let (_, field) = WORKLOADS
+        let &(_, field) = WORKLOADS
             .iter()
             .find(|(resource, _)| *resource == "jobs.batch")
             .unwrap();

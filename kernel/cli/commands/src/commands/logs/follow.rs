@@ -1,13 +1,15 @@
 //! Follows the logs of all pods that a selector matches, also of those that start or restart later.
 use super::{LogsArgs, Source, containers, end::Pods, read};
-use crate::remote;
+use crate::{any_object::metadata_of, remote};
 use anyhow::Result;
-use futures::{StreamExt, future::Either, stream::FuturesUnordered};
-use sampan_api::rpc;
-use sampan_manifests::doc::{Doc, text};
+use futures::{Stream, StreamExt, future::Either, stream::FuturesUnordered};
+use sampan_api::{
+    rpc,
+    views::{ContainerStatus, ObjectMeta},
+};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Session, WatchEvent, failure};
-use serde_json::Value;
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     pin::pin,
@@ -24,14 +26,15 @@ pub struct Run {
 }
 
 /// Returns the runs that the status of a container names, the older first.
-pub fn runs(status: &Value) -> Vec<Run> {
-    let is_running = status["state"]["running"].is_object();
+pub fn runs(status: ContainerStatus<'_>) -> Vec<Run> {
+    let is_running = status.state().running().is_set();
     let current = if is_running {
-        text(status, "/containerID")
+        status.container_id()
     } else {
-        text(status, "/state/terminated/containerID")
+        status.state().terminated().container_id()
     };
-    let last = text(status, "/lastState/terminated/containerID");
+    let last = status.last_state().terminated().container_id();
+
     let run = |id: &str, is_running, is_previous| {
         (!id.is_empty()).then(|| Run {
             id: id.to_owned(),
@@ -59,7 +62,7 @@ impl Queue {
         let is_known = self.seen.contains_key(pod.uid());
         let seen = self.seen.entry(pod.uid().to_owned()).or_default();
         for container in containers(args, pod, is_known)? {
-            for run in runs(remote::pods::status(pod, &container)) {
+            for run in runs(ContainerStatus::new(remote::pods::status(pod, &container))) {
                 if seen.insert(run.id.clone()) && (is_later || !run.is_previous) {
                     self.running += usize::from(run.is_running);
                     self.waiting.push_back(Source {
@@ -83,27 +86,20 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
     } else if listed.objects.is_empty() {
         terminal::note_no_resources(Some(&session.namespace));
     }
-    let (mut queue, mut pods, mut has_failed) = (Queue::default(), Pods::default(), false);
+
+    let mut queue = Queue::default();
+    let mut pods = Pods::default();
     for pod in &listed.objects {
         queue.add(args, pod, false)?;
         pods.insert(pod, args);
     }
     args.check_concurrency(queue.running)?;
-    // As a stream, the watch keeps a call that is under way when a log ends.
-    let watcher = session.watch(selection.clone(), listed.revision);
-    let mut events = pin!(
-        futures::stream::unfold(watcher, |mut watcher| async move {
-            let event = watcher.next().await;
-            // A user who may not watch follows only the pods that exist, as with kubectl.
-            if event.as_ref().is_err_and(failure::is_forbidden) {
-                return None;
-            }
-            Some((event, watcher))
-        })
-        .fuse()
-    );
-    let (limit, prefix) = (args.max_log_requests(), args.prefix || args.is_search());
+
+    let mut events = pin!(watch(selection.clone(), listed.revision, session).fuse());
+    let limit = args.max_log_requests();
+    let prefix = args.prefix || args.is_search();
     let mut reading = FuturesUnordered::new();
+    let mut has_failed = false;
     loop {
         while reading.len() < limit
             && let Some(source) = queue.waiting.pop_front()
@@ -113,6 +109,7 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
                 (source, result)
             });
         }
+
         let is_idle = reading.is_empty();
         let next = tokio::select! {
             Some(ended) = reading.next() => Either::Left(ended),
@@ -120,12 +117,13 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
             ended = pods.ended(&selection, session), if is_idle && !waits && !events.is_done() => break ended?,
             else => break,
         };
+
         match next {
             Either::Left((source, result)) => {
                 queue.running -= usize::from(source.run.as_ref().is_some_and(|run| run.is_running));
                 if let Some(error) = result.err().filter(|error| !failure::is_not_found(error)) {
-                    let (label, why) = (source.label(args), failure::words(&error));
-                    terminal::warn(&format!("{label} is no longer followed: {why}"));
+                    let why = failure::words(&error);
+                    terminal::warn(&format!("{} is no longer followed: {why}", source.label(args)));
                     has_failed = !args.ignore_errors;
                 }
             }
@@ -137,6 +135,7 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
             Either::Right(None) => {}
         }
     }
+
     if has_failed {
         Err(failure::AlreadyReported.into())
     } else {
@@ -144,10 +143,23 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
     }
 }
 
+/// Watches pods. As a stream, the watch keeps a call that is under way when a log ends.
+fn watch(pods: rpc::Selection, revision: u64, session: &Session) -> impl Stream<Item = Result<WatchEvent>> {
+    futures::stream::unfold(session.watch(pods, revision), |mut watcher| async move {
+        let event = watcher.next().await;
+        // A user who may not watch follows only the pods that exist, as with kubectl.
+        if event.as_ref().is_err_and(failure::is_forbidden) {
+            return None;
+        }
+        Some((event, watcher))
+    })
+}
+
 fn apply(event: WatchEvent, queue: &mut Queue, args: &LogsArgs) {
     match event {
         WatchEvent::Added(pod) | WatchEvent::Modified(pod) => {
-            let (before, limit) = (queue.running, args.max_log_requests());
+            let before = queue.running;
+            let limit = args.max_log_requests();
             if let Err(error) = queue.add(args, &pod, true) {
                 terminal::warn(&failure::words(&error));
             }
@@ -159,7 +171,7 @@ fn apply(event: WatchEvent, queue: &mut Queue, args: &LogsArgs) {
             }
         }
         // A pod whose labels no longer match is reported as deleted too, and may match again.
-        WatchEvent::Deleted(pod) if !pod.text("/metadata/deletionTimestamp").is_empty() => {
+        WatchEvent::Deleted(pod) if metadata_of(&pod.value).has(ObjectMeta::DELETION_TIMESTAMP) => {
             queue.seen.remove(pod.uid());
         }
         WatchEvent::Deleted(_) | WatchEvent::Synced(_) | WatchEvent::Restarted => {}
@@ -169,12 +181,13 @@ fn apply(event: WatchEvent, queue: &mut Queue, args: &LogsArgs) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn the_runs_of_a_status() {
         let of = |state: Value, last: Value| {
-            let runs = runs(&json!({"containerID": "b", "state": state, "lastState": last}));
+            let status = json!({"containerID": "b", "state": state, "lastState": last});
+            let runs = runs(ContainerStatus::new(&status));
             Vec::from_iter(runs.into_iter().map(|run| (run.id, run.is_running, run.is_previous)))
         };
         let ended = |id: &str| json!({"terminated": {"containerID": id}});

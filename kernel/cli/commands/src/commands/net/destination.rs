@@ -4,9 +4,11 @@ use crate::{
     targets::{self, Scope},
 };
 use anyhow::{Context, Result, anyhow, bail};
-use sampan_manifests::doc::{Doc, list};
+use sampan_api::views::{
+    Container, ContainerPort, Endpoint, EndpointPort, EndpointSlice, Pod, Service, ServicePort, ServiceSpec,
+};
+use sampan_manifests::doc::Doc;
 use sampan_session::Session;
-use serde_json::Value;
 use std::net::IpAddr;
 
 /// Maximum number of endpoints in an error message.
@@ -32,20 +34,23 @@ pub async fn find(text: &str, namespace: &str, session: &Session) -> Result<Trac
             protocol: "tcp".to_owned(),
         });
     }
+
     let parsed = name.contains('/').then(|| targets::parse(&[name.to_owned()]));
     let target = parsed.transpose()?.and_then(|mut targets| targets.pop());
     let Some(targets::Target { kind, name: Some(name) }) = target else {
         bail!("cannot read \"{text}\": expected {EXPECTED}");
     };
+
     // The name of a Service has no dot, so it may be written as in DNS. That of a pod may have one.
     let mut labels = name.split('.');
     let (name, namespace) = match (kind.kind, labels.next(), labels.next()) {
         ("Service", Some(name), Some(namespace)) => (name, namespace),
         _ => (name.as_str(), namespace),
     };
+
     let found = session.get(&targets::key(kind, namespace, name)).await?;
     match kind.kind {
-        "Service" if found.text("/spec/clusterIP") == "None" => {
+        "Service" if Service::new(&found.value).spec().cluster_ip() == "None" => {
             let scope = Scope {
                 labels: format!("kubernetes.io/service-name={name}"),
                 ..Scope::default()
@@ -78,16 +83,17 @@ fn number(port: &str, none: impl FnOnce() -> String) -> Result<u16> {
 
 fn of_service(service: &Doc, port: &str) -> Result<TraceTarget> {
     let name = service.full_name();
-    if service.text("/spec/type") == "ExternalName" {
-        let other = service.text("/spec/externalName");
+    let spec = Service::new(&service.value).spec();
+    if spec.type_() == ServiceSpec::TYPE_EXTERNAL_NAME {
+        let other = spec.external_name();
         bail!("{name} is an alias of {other} and has no address of its own: trace to an address of {other}");
     }
-    let port = owner_pods::service_port(service, port)?;
-    let number = port["port"].as_u64().and_then(|number| u16::try_from(number).ok());
+
+    let port = ServicePort::new(owner_pods::service_port(service, port)?);
     Ok(TraceTarget {
-        address: address(service, "/spec/clusterIP")?,
-        port: number.context("the port has no number")?,
-        protocol: port["protocol"].as_str().unwrap_or("TCP").to_ascii_lowercase(),
+        address: address(service, spec.cluster_ip())?,
+        port: u16::try_from(port.port()).ok().context("the port has no number")?,
+        protocol: port.protocol().to_ascii_lowercase(),
     })
 }
 
@@ -104,54 +110,54 @@ fn headless(service: &Doc, slices: &[Doc]) -> String {
 }
 
 fn endpoints(slice: &Doc) -> Vec<String> {
-    let port = slice.at("/ports/0/port").as_u64();
-    let of = |endpoint: &Value| {
-        let address: IpAddr = endpoint["addresses"][0].as_str()?.parse().ok()?;
+    let slice = EndpointSlice::new(&slice.value);
+    let port = slice.ports().first().and_then(EndpointPort::port);
+    let of = |endpoint: Endpoint<'_>| {
+        let address: IpAddr = endpoint.addresses().first()?.parse().ok()?;
         let at = match (address, port) {
             (address, None) => format!("{address}, with a port"),
             (IpAddr::V4(address), Some(port)) => format!("{address}:{port}"),
             (IpAddr::V6(address), Some(port)) => format!("[{address}]:{port}"),
         };
-        Some(match endpoint["targetRef"]["name"].as_str() {
-            Some(pod) => format!("{at} (pod/{pod})"),
-            None => at,
+        Some(match endpoint.target_ref().name() {
+            "" => at,
+            pod => format!("{at} (pod/{pod})"),
         })
     };
-    list(&slice.value, "/endpoints").iter().filter_map(of).collect()
+    slice.endpoints().iter().filter_map(of).collect()
 }
 
 fn of_pod(pod: &Doc, wanted: &str) -> Result<TraceTarget> {
     let name = pod.full_name();
-    let containers = list(&pod.value, "/spec/containers").iter();
-    let ports: Vec<Value> = containers
-        .flat_map(|container| list(container, "/ports"))
-        .cloned()
-        .collect();
-    let named = ports.iter().find(|port| !wanted.is_empty() && port["name"] == wanted);
-    let number = match named.and_then(|port| port["containerPort"].as_u64()) {
-        Some(number) => u16::try_from(number).context("the port has no number")?,
+    let view = Pod::new(&pod.value);
+    let ports = view.spec().containers().iter().flat_map(Container::ports);
+
+    let named = ports.clone().find(|port| !wanted.is_empty() && port.name() == wanted);
+    let number = match named {
+        Some(port) => u16::try_from(port.container_port()).context("the port has no number")?,
         None => number(wanted, || {
-            let has = owner_pods::format_ports(&ports, "containerPort");
+            let ports = Vec::from_iter(ports.map(|port| port.json().clone()));
+            let has = owner_pods::format_ports(&ports, ContainerPort::CONTAINER_PORT.name);
             format!("must specify a port of {name}, as pod/NAME:PORT: it has {has}")
         })?,
     };
-    let protocol = named.and_then(|port| port["protocol"].as_str());
+
     Ok(TraceTarget {
-        address: address(pod, "/status/podIP")?,
+        address: address(pod, view.status().pod_ip())?,
         port: number,
-        protocol: protocol.unwrap_or("TCP").to_ascii_lowercase(),
+        protocol: named.map_or("TCP", ContainerPort::protocol).to_ascii_lowercase(),
     })
 }
 
-fn address(of: &Doc, pointer: &str) -> Result<IpAddr> {
-    let none = |_| anyhow!("{} has no address yet", of.full_name());
-    of.text(pointer).parse().map_err(none)
+fn address(of: &Doc, text: &str) -> Result<IpAddr> {
+    text.parse()
+        .map_err(|_| anyhow!("{} has no address yet", of.full_name()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn doc(kind: &str, name: &str, spec: Value) -> Doc {
         let version = if kind == "EndpointSlice" {

@@ -103,6 +103,7 @@ fn show(steps: &[TraceStep], format: &Format) -> Result<()> {
         }
         print!("{}", table.to_text(true));
     }
+
     let stops = steps
         .iter()
         .filter(|step| step.verdict() == TraceVerdict::Stops)

@@ -138,16 +138,19 @@ impl<'a> Change<'a> {
             output.is_none_or(is_supported),
             "a plan has no such output format: use yaml, json or jsonpath=…"
         );
+
         if errors.failed() && self.steps.is_empty() {
             return errors.finish().map(|()| ExitCode::FAILURE);
         }
         if self.steps.is_empty() {
             terminal::note("No object is selected.");
         }
+
         let spinner = progress::spinner("running the cluster's plugins on a fork of its state");
         let report = self.simulate(session).await;
         spinner.finish_and_clear();
         let report = report?;
+
         for (step, result) in self.steps.iter().zip(&report.results) {
             if errors.note(step.check(result)).is_some() && output.is_none() {
                 let name = object_names::short(&step.key, &session.namespace);
@@ -158,6 +161,7 @@ impl<'a> Change<'a> {
             Some(format) => print!("{}", format.value(&self.to_value(&report))?),
             None => print!("{}", report::text(&report, &session.namespace, errors.failed())),
         }
+
         errors.finish()?;
         ensure!(
             report.harmful || report.incomplete.is_empty(),

@@ -43,6 +43,7 @@ pub fn text(report: &PlanReport, namespace: &str, has_errors: bool) -> String {
         .map(|effects| (is_harmed(effects), named(effects), effects))
         .collect();
     objects.sort_by_key(|(is_harmed, ..)| *is_harmed);
+
     let widths = objects.iter().map(|(_, name, _)| name.chars().count());
     let width = widths.filter(|width| *width <= MAX_NAME_WIDTH).max().unwrap_or(0);
     let mut lines = vec![(Color::Plain, String::new())];
@@ -52,11 +53,13 @@ pub fn text(report: &PlanReport, namespace: &str, has_errors: bool) -> String {
         lines.push((colour, format!("{name:width$}   {}", messages.join("; "))));
         for effect in effects.iter().filter(|effect| !effect.pods.is_empty()) {
             if effect.key.as_ref().is_some_and(|key| key.resource != "pods") {
-                let (what, pods) = (role_of_pods(&effect.r#type), some_of(&effect.pods));
+                let what = role_of_pods(&effect.r#type);
+                let pods = some_of(&effect.pods);
                 lines.push((Color::Dim, format!("{:width$}   {what}: {pods}", "")));
             }
         }
     }
+
     if report.hidden > 0 {
         let hidden = format!("effects on objects that you may not read: {}", report.hidden);
         lines.push((Color::Doubtful, hidden));
@@ -67,6 +70,7 @@ pub fn text(report: &PlanReport, namespace: &str, has_errors: bool) -> String {
         let why = format!("incomplete: the plan has stopped, because {}", report.incomplete);
         lines.push((Color::Doubtful, why));
     }
+
     let harmed = objects.into_iter().filter(|(is_harmed, ..)| *is_harmed);
     let harmed: Vec<String> = harmed.map(|(_, name, _)| name).collect();
     let verdict = match (report.harmful, harmed.is_empty()) {
@@ -77,6 +81,7 @@ pub fn text(report: &PlanReport, namespace: &str, has_errors: bool) -> String {
         _ => "No harm found.".to_owned(),
     };
     lines.push((Color::Plain, format!("{verdict} Nothing was changed.")));
+
     let line = |(colour, line): (Color, String)| {
         let colour = if terminal::colours() { colour } else { Color::Plain };
         terminal::paint(colour, &line.replace(char::is_control, " ")) + "\n"

@@ -2,9 +2,12 @@
 use crate::{object_names::some_of, time_limit::within};
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::rpc::{self, Activation, NodeActivation};
+use sampan_api::{
+    rpc::{self, Activation, NodeActivation},
+    views::Plugin,
+};
 use sampan_dashboard::runs_on_nodes;
-use sampan_manifests::doc::{Doc, number};
+use sampan_manifests::doc::Doc;
 use sampan_output::{progress, terminal};
 use sampan_printers::age;
 use sampan_session::{Session, WatchEvent};
@@ -85,12 +88,14 @@ async fn until_nodes_switch(plugin: &Doc, session: &Session, pending: &mut Strin
     if !runs_on_nodes(plugin) {
         return Ok(());
     }
+
     let request = rpc::ActivationRequest {
         name: name.to_owned(),
         revision: plugin.revision(),
     };
     let list = || async { session.plugins().list_activations(request.clone()).await };
     let mut interval = MIN_POLL_INTERVAL;
+
     loop {
         let nodes = session.retry(list).await?.nodes;
         if let Some(failed) = names(&nodes, Activation::Failed) {
@@ -99,6 +104,7 @@ async fn until_nodes_switch(plugin: &Doc, session: &Session, pending: &mut Strin
                  says why, and `sampan plugin rollback {name}` takes it back everywhere"
             );
         }
+
         let Some(waiting) = names(&nodes, Activation::Pending) else {
             if let Some(unknown) = names(&nodes, Activation::Unknown) {
                 terminal::warn(&format!(
@@ -107,6 +113,7 @@ async fn until_nodes_switch(plugin: &Doc, session: &Session, pending: &mut Strin
             }
             return Ok(());
         };
+
         *pending = format!("some nodes ({waiting})");
         tokio::time::sleep(interval).await;
         interval = (interval * 3 / 2).min(MAX_POLL_INTERVAL);
@@ -128,19 +135,20 @@ fn names(nodes: &[NodeActivation], state: Activation) -> Option<String> {
 /// counts as true: plugins that run on nodes get it later.
 fn decides(plugin: &Doc) -> Result<bool> {
     let name = plugin.name();
-    if plugin.text("/spec/mode") != "Active" || plugin.value["spec"]["rolledBack"] == true {
-        if plugin.text("/status/phase") == "Failed" {
-            bail!(
-                "the plugin {name} has failed and was rolled back: {}",
-                plugin.text("/status/message")
-            );
+    let plugin = Plugin::new(&plugin.value);
+    let spec = plugin.spec();
+    let status = plugin.status();
+    if spec.mode() != "Active" || spec.rolled_back() == Some(true) {
+        if status.phase() == "Failed" {
+            bail!("the plugin {name} has failed and was rolled back: {}", status.message());
         }
-        let slot = plugin.text("/spec/slot");
+        let slot = spec.slot();
         bail!("another plugin was activated in the slot {slot} before {name} decided");
     }
-    let condition = plugin.condition("Active");
-    let observed = number(&plugin.value, "/status/observedGeneration") >= number(&plugin.value, "/metadata/generation");
-    Ok(condition.is_null() || (condition["status"] == "True" && observed))
+
+    let condition = status.conditions().iter().find(|one| one.type_() == "Active");
+    let is_observed = status.observed_generation().unwrap_or(0) >= plugin.metadata().generation();
+    Ok(condition.is_none_or(|condition| condition.status() == "True" && is_observed))
 }
 
 #[cfg(test)]

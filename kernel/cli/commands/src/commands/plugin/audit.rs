@@ -36,7 +36,9 @@ pub async fn run(args: AuditArgs, session: &Session) -> Result<()> {
         ),
         "unsupported output format: use yaml, json or jsonpath=…"
     );
-    let (name, is_scoped) = (&args.name, session.namespace_given && !args.all_namespaces);
+
+    let name = &args.name;
+    let is_scoped = session.namespace_given && !args.all_namespaces;
     let request = PluginAuditRequest {
         name: name.clone(),
         namespace: if is_scoped {
@@ -45,17 +47,22 @@ pub async fn run(args: AuditArgs, session: &Session) -> Result<()> {
             String::new()
         },
     };
+
     let spinner = progress::spinner(&format!("loading {name}"));
     let audit = receive(request, session, |message| spinner.set_message(message)).await;
     spinner.finish_and_clear();
     let audit = audit?;
+
     print(args.output.as_ref(), &value(&audit), || table(&audit.findings))?;
-    let (total, reviewed, unreadable) = (audit.total, audit.reviewed, audit.unreadable);
+    let total = audit.total;
+    let reviewed = audit.reviewed;
+    let unreadable = audit.unreadable;
     if unreadable > 0 {
         terminal::warn(&format!(
             "{unreadable} more objects were left out, since you may not read them"
         ));
     }
+
     let why = if audit.why.is_empty() {
         "the server stops"
     } else {
@@ -65,6 +72,7 @@ pub async fn run(args: AuditArgs, session: &Session) -> Result<()> {
         reviewed == total,
         "the audit ended after {reviewed} of {total} objects: {why}"
     );
+
     let refused = audit.findings.iter().filter(|one| one.result != "warning").count();
     ensure!(refused == 0, "{name} would refuse {refused} of {total} objects");
     terminal::note(&format!("{name} would refuse none of {total} objects"));
@@ -74,7 +82,8 @@ pub async fn run(args: AuditArgs, session: &Session) -> Result<()> {
 /// Returns the last piece, with the findings of all.
 async fn receive(request: PluginAuditRequest, session: &Session, show: impl Fn(String)) -> Result<PluginAuditPiece> {
     let mut pieces = session.once(session.plugins().audit(request)).await?;
-    let (mut last, mut findings) = (None, Vec::new());
+    let mut last = None;
+    let mut findings = Vec::new();
     while let Some(mut piece) = pieces.message().await.map_err(|status| session.error(status))? {
         show(format!("reviewed {} of {} objects", piece.reviewed, piece.total));
         findings.append(&mut piece.findings);

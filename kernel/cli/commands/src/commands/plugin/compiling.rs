@@ -18,8 +18,10 @@ pub async fn wait_for<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
     session: &Session,
 ) -> Result<T> {
-    let (spinner, session) = (progress::spinner(work), session.with_min_timeout(TIMEOUT));
-    let (mut call, mut waited) = (pin!(session.once(call)), Duration::ZERO);
+    let spinner = progress::spinner(work);
+    let session = session.with_min_timeout(TIMEOUT);
+    let mut call = pin!(session.once(call));
+    let mut waited = Duration::ZERO;
     loop {
         if let Ok(result) = tokio::time::timeout(NOTE_INTERVAL, &mut call).await {
             spinner.finish_and_clear();
@@ -34,6 +36,7 @@ pub async fn wait_for<T>(
 
 /// Returns what a server finds in a component.
 pub async fn inspection(header: &PluginHeader, component: &[u8], session: &Session) -> Result<InspectResponse> {
-    let (work, mut client) = (format!("compiling {}", header.name), session.plugins());
+    let work = format!("compiling {}", header.name);
+    let mut client = session.plugins();
     wait_for(&work, client.inspect(chunks(header.clone(), component)), session).await
 }

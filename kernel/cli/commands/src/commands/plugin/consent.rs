@@ -7,8 +7,8 @@ use sampan_api::{
     Key,
     plugin::{self, access::Access},
     rpc::PluginHeader,
+    views::Plugin,
 };
-use sampan_manifests::doc::{list, plain};
 use sampan_output::terminal;
 use sampan_session::Session;
 
@@ -30,9 +30,12 @@ pub async fn grants(
     if header.image.is_empty() && !may_ask(component) {
         return Ok(grants);
     }
-    let (name, found) = (&header.name, inspection(header, component, session).await?);
+
+    let name = &header.name;
+    let found = inspection(header, component, session).await?;
     let mut missing = found.grants_to_confirm;
     missing.retain(|grant| !grants.contains(grant));
+
     let former = former_grants(name, session).await?;
     if !former.is_empty() {
         let more = Access::of(&[&former[..], &grants, &missing].concat()).lacks(&found.grants);
@@ -45,6 +48,7 @@ pub async fn grants(
             ));
         }
     }
+
     if !missing.is_empty() && !yes && !agrees(name, &missing)? {
         bail!("{name} was not loaded");
     }
@@ -56,7 +60,12 @@ pub async fn grants(
 async fn former_grants(name: &str, session: &Session) -> Result<Vec<String>> {
     let former = session.find(&Key::new(plugin::RESOURCE, "", name)).await?;
     Ok(former.map_or_else(Vec::new, |doc| {
-        list(&doc.value, "/spec/grants").iter().map(plain).collect()
+        Plugin::new(&doc.value)
+            .spec()
+            .grants()
+            .iter()
+            .map(str::to_owned)
+            .collect()
     }))
 }
 

@@ -95,6 +95,7 @@ fn text(diff: &PluginDiff, wide: bool) -> String {
         text.push_str(&nodes::text(diff, wide));
         return text;
     }
+
     let differed = diff.otherwise + diff.only_candidate + diff.only_active;
     let shown = if wide {
         diff.differences.len()
@@ -113,6 +114,7 @@ fn text(diff: &PluginDiff, wide: bool) -> String {
             text.push_str(&format!("the last {shown} of {differed} differences; {more}\n"));
         }
     }
+
     if let Some(anew) = diff.placed_anew.as_ref().filter(|anew| anew.pods > 0) {
         text.push_str(&format!("\n{}\n{}", figures::heading(anew), figures::table(anew)));
         if anew.figures.len() == 3 && anew.figures.iter().all(|one| one.problem.is_empty()) {
@@ -136,15 +138,18 @@ fn head(diff: &PluginDiff) -> String {
         or_none(&diff.active),
         digest(&diff.active_digest)
     );
+
     if !diff.nodes.is_empty() {
         text.push_str(&nodes::head(diff));
         return text;
     }
+
     let all = all(diff);
     if all == 0 {
         text.push_str("Decisions:\tnone compared yet: no request since the plugin became a shadow\n");
         return text;
     }
+
     text.push_str(&format!("Since:\t{}\n", Timestamp::from_millis(diff.since_ms)));
     if diff.world != "scheduler" {
         text.push_str(&format!(
@@ -154,11 +159,13 @@ fn head(diff: &PluginDiff) -> String {
         text.push_str(&format!("Time each:\t{}\n", times(diff)));
         return text;
     }
+
     text.push_str(&format!(
         "Decisions:\t{all} compared: {} the same, {} elsewhere, {} placed by {} alone, {} by {} alone, {} by neither\n",
         diff.same, diff.otherwise, diff.only_candidate, diff.candidate, diff.only_active, diff.active, diff.neither
     ));
     text.push_str(&format!("Time each:\t{}\n", times(diff)));
+
     let side = |side: &Option<PluginDiffSide>| side.map(|side| side.preemptions).unwrap_or_default();
     text.push_str(&format!(
         "Preemptions:\t{} by {}, {} by {}\n",
@@ -217,6 +224,7 @@ pub fn value(diff: &PluginDiff) -> Value {
     if !diff.nodes.is_empty() {
         return nodes::value(diff);
     }
+
     let side = |name: &str, digest: &str, side: &Option<PluginDiffSide>| {
         let side = side.unwrap_or_default();
         json!({
@@ -230,6 +238,7 @@ pub fn value(diff: &PluginDiff) -> Value {
             "candidate": one.candidate, "why": one.why, "at": Timestamp::from_millis(one.at_ms).to_string(),
         })
     };
+
     let since = (diff.since_ms > 0).then(|| Timestamp::from_millis(diff.since_ms).to_string());
     json!({
         "kind": "PluginDiff", "world": diff.world, "slot": diff.slot, "since": since,

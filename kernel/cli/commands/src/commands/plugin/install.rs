@@ -8,7 +8,7 @@ use super::{
 use crate::commands::apply::write_each;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use sampan_api::{Key, plugin};
+use sampan_api::{Key, plugin, views::Plugin};
 use sampan_authoring::package;
 use sampan_manifests::manifest::Files;
 use sampan_session::{Session, WriteOptions};
@@ -41,6 +41,7 @@ pub async fn run(args: InstallArgs, session: &Session) -> Result<()> {
         package::directory(&args.name)?
     };
     let components = package::components(&directory)?;
+
     let mut files = Files::default();
     files
         .filename
@@ -49,16 +50,14 @@ pub async fn run(args: InstallArgs, session: &Session) -> Result<()> {
         session.apply(&doc.value, WriteOptions::default()).await
     })
     .await?;
+
     for file in components {
         let name = name_of(&file.file_stem().unwrap_or_default().to_string_lossy());
         let (grant, plugin_config) = match session.find(&Key::new(plugin::RESOURCE, "", &name)).await? {
-            Some(installed) => (
-                Vec::new(),
-                installed.value["spec"]
-                    .get("config")
-                    .filter(|config| config.is_object())
-                    .map(ToString::to_string),
-            ),
+            Some(installed) => {
+                let config = Plugin::new(&installed.value).spec().config();
+                (Vec::new(), config.is_object().then(|| config.to_string()))
+            }
             None => (package::first_grants(&file)?, None),
         };
         let plugin = LoadArgs {

@@ -1,9 +1,9 @@
 //! `plugin list` and `plugin describe`.
 use crate::targets;
 use anyhow::Result;
-use sampan_api::{Key, plugin, rpc};
+use sampan_api::{Key, plugin, rpc, views::Event};
 use sampan_kinds::event::last_seen;
-use sampan_manifests::doc::{Doc, text};
+use sampan_manifests::doc::Doc;
 use sampan_output::{
     formats::{
         Format,
@@ -50,21 +50,23 @@ pub async fn list(output: Option<Format>, session: &Session) -> Result<()> {
 /// Returns the nodes on which a plugin has failed since its last change, and the age of the last failure.
 fn failed_on(plugin: &Doc, events: &[Doc], now: Moment) -> String {
     let is_of_it = |event: &&Doc| {
-        let about = event.at("/involvedObject");
-        about["name"] == plugin.name()
-            && about["uid"] == plugin.uid()
-            && event.text("/reason") == FAILED
+        let view = Event::new(&event.value);
+        view.involved_object().name() == plugin.name()
+            && view.involved_object().uid() == plugin.uid()
+            && view.reason() == FAILED
             && event.revision() > plugin.revision()
     };
+
     let mut nodes: BTreeMap<&str, &str> = BTreeMap::new();
     for event in events.iter().filter(is_of_it) {
         let at = last_seen(&event.value);
-        let node = text(&event.value, "/source/host");
+        let node = Event::new(&event.value).source().host();
         let last = nodes.entry(node).or_insert(at);
         *last = at.max(*last);
     }
     // Events without a host are from the control plane, whose failures are in the phase.
     nodes.remove("");
+
     let Some(last) = nodes.values().max() else {
         return "<none>".to_owned();
     };

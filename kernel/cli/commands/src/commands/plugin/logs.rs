@@ -33,14 +33,18 @@ pub struct LogsArgs {
 
 pub async fn run(args: LogsArgs, session: &Session) -> Result<()> {
     let read = async |after| {
-        let (name, node) = (args.name.clone(), args.node.clone().unwrap_or_default());
+        let name = args.name.clone();
+        let node = args.node.clone().unwrap_or_default();
         let request = PluginLogsRequest { name, after, node };
         let call = || async { session.plugins().logs(request.clone()).await };
         session.retry(call).await.map(|response| response.lines)
     };
+
     let mut lines = read(0).await?;
-    let (mut last, mut is_away) = (lines.last().cloned(), false);
+    let mut last = lines.last().cloned();
+    let mut is_away = false;
     lines.drain(..lines.len().saturating_sub(args.tail.unwrap_or(usize::MAX)));
+
     loop {
         lines
             .iter()
@@ -48,8 +52,10 @@ pub async fn run(args: LogsArgs, session: &Session) -> Result<()> {
         if !args.follow {
             return Ok(());
         }
+
         terminal::flush();
         tokio::time::sleep(INTERVAL).await;
+
         // After an outage the log may be a new one, whose numbers begin again.
         let after = last.as_ref().filter(|_| !is_away).map_or(0, |line| line.number);
         lines = match read(after).await {
@@ -64,6 +70,7 @@ pub async fn run(args: LogsArgs, session: &Session) -> Result<()> {
                 found?
             }
         };
+
         match keep_new(&mut lines, last.as_ref()) {
             0 => {}
             missed => terminal::warn(&format!("{missed} lines were dropped before they could be read")),

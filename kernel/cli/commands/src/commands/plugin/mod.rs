@@ -24,6 +24,7 @@ use clap::{Args, Subcommand};
 use sampan_api::{
     plugin::{World, node_reads},
     rpc::{self, PluginHeader},
+    views::Plugin,
 };
 use sampan_authoring::{
     args::{ReplayArgs, TestArgs},
@@ -210,10 +211,8 @@ pub async fn run(args: PluginArgs, global: &Global) -> Result<ExitCode> {
         Verb::Record(args) => record::run(args, &global.session()?).await?,
         Verb::Push(args) => registry::push(args).await?,
         Verb::Activate { args, plan: true, .. } => {
-            let (key, mut change) = (
-                sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", &args.name),
-                Change::default(),
-            );
+            let key = sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", &args.name);
+            let mut change = Change::default();
             change.add(&key, rpc::plan_step::Action::Activate(args.name)).done = Some("activated");
             return change
                 .show(args.output.as_ref(), &global.session()?, ErrorTracker::default())
@@ -230,6 +229,7 @@ async fn ask(verb: Verb, global: &Global) -> Result<()> {
     let request = |args: &NameArgs| rpc::PluginRequest {
         name: args.name.clone(),
     };
+
     match verb {
         Verb::New(_) | Verb::Test(_) | Verb::Replay(_) | Verb::Record(_) | Verb::Push(_) => {}
         Verb::Diff(args) => return diff::run(args, session).await,
@@ -285,22 +285,25 @@ fn print_result(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
 
 /// A plugin with an image keeps the mode of its manifest through a rollback.
 fn is_active(plugin: &Doc) -> bool {
-    plugin.text("/spec/mode") == "Active" && plugin.value["spec"]["rolledBack"] != true
+    let spec = Plugin::new(&plugin.value).spec();
+    spec.mode() == "Active" && spec.rolled_back() != Some(true)
 }
 
 /// A replacement takes effect at once, with the config of the command line.
 async fn check_replacement(new: &PluginHeader, is_shadow: bool, session: &Session) -> Result<()> {
-    let (name, key) = (
-        &new.name,
-        sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", &new.name),
-    );
+    let name = &new.name;
+    let key = sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", name);
     let Some(old) = session.find(&key).await? else {
         return Ok(());
     };
-    let (slot, config) = (old.text("/spec/slot"), old.at("/spec/config"));
+
+    let spec = Plugin::new(&old.value).spec();
+    let slot = spec.slot();
     if is_shadow && is_active(&old) {
         bail!("{name} is active, and so would its replacement be: give a shadow another --name, and --slot {slot}");
     }
+
+    let config = spec.config();
     if new.config.is_empty() && config.as_object().is_some_and(|fields| !fields.is_empty()) {
         let config = shlex::try_quote(&config.to_string())?.into_owned();
         let warning = format!("{name} loses its config: to keep it, repeat this with --plugin-config {config}");
@@ -319,15 +322,18 @@ async fn check_tables(header: &PluginHeader, bytes: &[u8], session: &Session) ->
     {
         return Ok(());
     }
-    let (name, found) = (&header.name, inspection(header, bytes, session).await?);
+
+    let name = &header.name;
+    let found = inspection(header, bytes, session).await?;
     let former = session
         .find(&sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", name))
         .await?;
     let own = match (&*header.slot, &former) {
-        ("", Some(former)) => former.text("/spec/slot"),
+        ("", Some(former)) => Plugin::new(&former.value).spec().slot(),
         ("", None) => name,
         (slot, _) => slot,
     };
+
     match found.slots_of_tables.iter().find(|slot| *slot != own) {
         Some(slot) if found.slots_of_tables.len() == 1 => {
             bail!("{name} fills a table that belongs to the slot {slot}: load it with --slot {slot}")
@@ -355,6 +361,7 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
     if args.replace {
         check_replacement(&source, args.shadow, session).await?;
     }
+
     let grants = consent::grants(&source, &bytes, args.grant, args.yes, session).await?;
     let header = PluginHeader {
         world: args.world.unwrap_or_default(),
@@ -364,46 +371,61 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
         replace: args.replace,
         ..source
     };
-    let origin = if header.image.is_empty() {
-        size(bytes.len() as u64)
-    } else {
-        header.image.clone()
-    };
     if args.activate && args.waiting.waits() {
         check_tables(&header, &bytes, session).await?;
     }
-    let (work, mut client) = (format!("loading and compiling {name} ({origin})"), session.plugins());
-    let mut object = compiling::wait_for(&work, client.load(chunks(header, &bytes)), session).await?;
-    node_reads::warning(&object.object()?).inspect(|warning| sampan_output::terminal::warn(warning));
-    let request = rpc::PluginRequest { name: name.clone() };
-    let mut done = "loaded";
-    if args.activate {
-        object = session
-            .once(client.activate(request))
-            .await
-            .context("the plugin was loaded, but not activated")?;
-        done = "loaded and activated";
+
+    let loaded = upload(header, &bytes, session).await?;
+
+    let mut client = session.plugins();
+    let request = rpc::PluginRequest { name };
+    let (object, done) = if args.activate {
+        let active = session.once(client.activate(request)).await;
+        (
+            active.context("the plugin was loaded, but not activated")?,
+            "loaded and activated",
+        )
     } else if args.shadow {
-        object = session
-            .once(client.shadow(request))
-            .await
-            .context("the plugin was loaded, but does not run as a shadow")?;
-        done = "loaded and shadowing";
-    }
+        let shadow = session.once(client.shadow(request)).await;
+        (
+            shadow.context("the plugin was loaded, but does not run as a shadow")?,
+            "loaded and shadowing",
+        )
+    } else {
+        (loaded, "loaded")
+    };
+
     let mut doc = Doc::from_message(&object)?;
     if is_active(&doc) {
         let waited = args.waiting.wait(doc, session).await;
         doc = waited.context("the plugin was loaded and activated")?;
     }
-    let digest = short_digest(doc.text("/spec/digest"));
+
+    let spec = Plugin::new(&doc.value).spec();
     let done = format!(
-        "{done} ({}, slot {}, {digest})",
-        doc.text("/spec/world"),
-        doc.text("/spec/slot")
+        "{done} ({}, slot {}, {})",
+        spec.world(),
+        spec.slot(),
+        short_digest(spec.digest())
     );
     WriteArgs {
         output: args.output,
         ..WriteArgs::default()
     }
     .print_result(&doc, &done)
+}
+
+/// Sends a component, and waits until the server has compiled it.
+async fn upload(header: PluginHeader, bytes: &[u8], session: &Session) -> Result<rpc::Object> {
+    let origin = if header.image.is_empty() {
+        size(bytes.len() as u64)
+    } else {
+        header.image.clone()
+    };
+    let work = format!("loading and compiling {} ({origin})", header.name);
+
+    let mut client = session.plugins();
+    let object = compiling::wait_for(&work, client.load(chunks(header, bytes)), session).await?;
+    node_reads::warning(&object.object()?).inspect(|warning| sampan_output::terminal::warn(warning));
+    Ok(object)
 }

@@ -51,7 +51,8 @@ pub async fn run(args: RecordArgs, session: &Session) -> Result<()> {
     let mut temporary = AtomicFile::begin(file, ".recording-", args.force)?;
     let mut writer = Writer::new(io::BufWriter::new(temporary.file()));
     let why = receive(&args, session, &mut writer).await?;
-    let (decisions, bytes) = (writer.decisions, writer.bytes);
+    let decisions = writer.decisions;
+    let bytes = writer.bytes;
     let written = writer.finish(&why).and_then(|mut out| out.flush());
     written.with_context(|| temporary.cannot())?;
     temporary.keep()?;
@@ -76,11 +77,13 @@ async fn receive<W: Write>(args: &RecordArgs, session: &Session, writer: &mut Wr
     };
     let mut stream = session.once(session.plugins().record(request)).await?;
     tracing::info!(slot = args.slot, "recording started");
+
     let lasts = args.lasts.or_else(|| args.count.is_none().then_some(DEFAULT_DURATION));
     let end = lasts.map(|lasts| Instant::now() + lasts);
     let bar = progress::spinner(&format!("recording {}", args.slot));
     let interrupt = tokio::signal::ctrl_c();
     tokio::pin!(interrupt);
+
     let why = loop {
         let over = async {
             match end {
@@ -94,6 +97,7 @@ async fn receive<W: Write>(args: &RecordArgs, session: &Session, writer: &mut Wr
             _ = &mut interrupt => break "interrupted".to_owned(),
             piece = stream.message() => piece,
         };
+
         // An error ends the recording, and what was received is kept.
         let piece = match piece {
             Ok(piece) => piece,
@@ -106,6 +110,7 @@ async fn receive<W: Write>(args: &RecordArgs, session: &Session, writer: &mut Wr
             None => break "the server ended the recording".to_owned(),
         }
     };
+
     bar.finish_and_clear();
     if writer.lines == 0 {
         let why = if why.is_empty() { "no data received" } else { &why };

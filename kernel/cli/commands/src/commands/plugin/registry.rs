@@ -56,8 +56,9 @@ impl RegistryArgs {
 
     /// Pulls the files of a pushed directory into another.
     pub async fn pull(self, image: &str, directory: &Path) -> Result<()> {
-        let (image, spinner) = (image.parse()?, progress::spinner(&format!("pulling {image}")));
-        let files = artifact::files::pull(&image, MAX_PACKAGE_BYTES, &self.options(&image)).await;
+        let reference = image.parse()?;
+        let spinner = progress::spinner(&format!("pulling {image}"));
+        let files = artifact::files::pull(&reference, MAX_PACKAGE_BYTES, &self.options(&reference)).await;
         spinner.finish_and_clear();
         let mut files = files?.into_iter();
         files.try_for_each(|(name, bytes)| {

@@ -1,12 +1,14 @@
 //! `rollout history` and `rollout undo`. Each replica set of a deployment has the pod template of one revision, as has
 //! each ControllerRevision of a stateful set or daemon set.
 use super::{WriteArgs, is_paused};
+use crate::any_object::{SPEC, TEMPLATE_PATH, below, metadata_of};
 use anyhow::{Context, Result, anyhow, bail};
 use sampan_api::{
     pod_model::well_known::{CHANGE_CAUSE, REVISION},
     rpc,
+    views::{ControllerRevision, ObjectMeta, PodTemplateSpec},
 };
-use sampan_manifests::doc::{Doc, plain};
+use sampan_manifests::doc::Doc;
 use sampan_output::Table;
 use sampan_patch::difference;
 use sampan_session::Session;
@@ -16,11 +18,10 @@ const TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// Returns the revision of a deployment, replica set or ControllerRevision, or 0.
 pub fn revision(object: &Value) -> i64 {
-    object["metadata"]["annotations"][REVISION]
-        .as_str()
+    let annotated = metadata_of(object).annotations().get(REVISION);
+    annotated
         .and_then(|text| text.parse().ok())
-        .or(object["revision"].as_i64())
-        .unwrap_or(0)
+        .unwrap_or(ControllerRevision::new(object).revision())
 }
 
 /// Returns the revisions of an object, oldest first, each with its `spec.template`.
@@ -32,10 +33,12 @@ async fn past(doc: &Doc, session: &Session) -> Result<Vec<Doc>> {
     let selection = rpc::Selection::within(resource, doc.namespace());
     let mut sets = session.list(&selection).await?.objects;
     sets.retain(|set| set.is_owned_by(doc));
+
     for set in &mut sets {
-        if let Some(mut template) = set.at("/data/spec/template").as_object().cloned() {
+        let saved = below(ControllerRevision::new(&set.value).data(), TEMPLATE_PATH);
+        if let Some(mut template) = saved.as_object().cloned() {
             template.remove("$patch");
-            set.value["spec"] = json!({"template": template});
+            set.value[SPEC] = json!({"template": template});
         }
     }
     sets.sort_by_key(|set| revision(&set.value));
@@ -62,9 +65,9 @@ pub async fn show(doc: &Doc, wanted: i64, session: &Session) -> Result<()> {
 fn table(sets: &[Doc]) -> String {
     let mut table = Table::new(["REVISION", "CHANGE-CAUSE"]);
     for set in sets {
-        let cause = plain(&set.value["metadata"]["annotations"][CHANGE_CAUSE]);
-        let cause = if cause.is_empty() { "<none>".to_owned() } else { cause };
-        table.row([revision(&set.value).to_string(), cause]);
+        let cause = metadata_of(&set.value).annotations().get(CHANGE_CAUSE);
+        let cause = cause.filter(|cause| !cause.is_empty()).unwrap_or("<none>");
+        table.row([revision(&set.value).to_string(), cause.to_owned()]);
     }
     table.to_text(true)
 }
@@ -88,6 +91,7 @@ pub async fn undo_patch(doc: &Doc, wanted: i64, session: &Session) -> Result<(i6
             doc.full_name()
         );
     }
+
     let sets = past(doc, session).await?;
     let set = choose(&sets, revision(&doc.value), wanted).ok_or_else(|| match wanted {
         0 => anyhow!(
@@ -99,15 +103,17 @@ pub async fn undo_patch(doc: &Doc, wanted: i64, session: &Session) -> Result<(i6
             doc.full_name()
         ),
     })?;
+
     let found = revision(&set.value);
     let template = template(set);
-    if &template == doc.at("/spec/template") {
+    let current = below(&doc.value, TEMPLATE_PATH);
+    if template == *current {
         return Ok((found, None));
     }
+
     // Fields that the older template lacks must be removed, so the patch sets them to null.
-    let mut cause = json!({});
-    cause[CHANGE_CAUSE] = set.value["metadata"]["annotations"][CHANGE_CAUSE].clone();
-    let patched = difference(doc.at("/spec/template"), &template);
+    let cause = json!({CHANGE_CAUSE: metadata_of(&set.value).annotations().get(CHANGE_CAUSE)});
+    let patched = difference(current, &template);
     let patch = json!({"metadata": {"annotations": cause}, "spec": {"template": patched}});
     Ok((found, Some(patch)))
 }
@@ -124,8 +130,8 @@ fn choose(sets: &[Doc], current: i64, wanted: i64) -> Option<&Doc> {
 
 /// Returns the pod template of a replica set without the hash label.
 fn template(set: &Doc) -> Value {
-    let mut template = set.at("/spec/template").clone();
-    if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
+    let mut template = below(&set.value, TEMPLATE_PATH).clone();
+    if let Some(labels) = template[PodTemplateSpec::METADATA][ObjectMeta::LABELS].as_object_mut() {
         labels.remove(TEMPLATE_HASH);
     }
     template

@@ -10,6 +10,7 @@ use super::write_args::WriteArgs;
 use crate::targets::TargetArgs;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
+use sampan_api::views::Deployment;
 use sampan_manifests::doc::Doc;
 use sampan_printers::age;
 use sampan_session::{Session, failure::ErrorTracker};
@@ -142,7 +143,7 @@ async fn workloads(which: &TargetArgs, session: &Session, errors: &mut ErrorTrac
 }
 
 fn is_paused(doc: &Doc) -> bool {
-    doc.at("/spec/paused") == &Value::Bool(true)
+    Deployment::new(&doc.value).spec().paused()
 }
 
 async fn restart(doc: &Doc, write_flags: &WriteArgs, session: &Session) -> Result<()> {

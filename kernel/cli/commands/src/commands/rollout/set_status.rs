@@ -1,40 +1,43 @@
 //! `rollout status` of stateful sets and daemon sets.
 use anyhow::{Result, bail};
-use sampan_manifests::doc::{Doc, number};
+use sampan_api::views::{DaemonSet, StatefulSet, StatefulSetUpdateStrategy};
+use sampan_manifests::doc::Doc;
 
 /// Returns the status message, and whether the rollout is complete.
 ///
 /// # Errors
 /// If the set does not replace its pods by itself.
 pub fn verdict(set: &Doc) -> Result<(String, bool)> {
-    if set.text("/spec/updateStrategy/type") == "OnDelete" {
+    // A DaemonSet has these fields in the same places.
+    let view = StatefulSet::new(&set.value);
+    if view.spec().update_strategy().type_() == StatefulSetUpdateStrategy::TYPE_ON_DELETE {
         bail!(
             "rollout status is only available for RollingUpdate strategy type: {} has OnDelete",
             set.full_name()
         );
     }
-    if number(&set.value, "/metadata/generation") > status(set, "observedGeneration") {
+    if view.metadata().generation() > view.status().observed_generation() {
         return Ok((
             format!("Waiting for {} spec update to be observed...", set.kind.singular),
             false,
         ));
     }
+
     Ok(match set.kind.kind {
-        "StatefulSet" => stateful_set(set),
-        _ => daemon_set(set),
+        "StatefulSet" => stateful_set(view),
+        _ => daemon_set(DaemonSet::new(&set.value)),
     })
 }
 
-fn status(set: &Doc, field: &str) -> i64 {
-    number(&set.value, &format!("/status/{field}"))
-}
-
-fn stateful_set(set: &Doc) -> (String, bool) {
-    let wanted = number(&set.value, "/spec/replicas");
-    let due = wanted - number(&set.value, "/spec/updateStrategy/rollingUpdate/partition");
-    let [all, ready, updated] = ["replicas", "readyReplicas", "updatedReplicas"].map(|field| status(set, field));
+fn stateful_set(set: StatefulSet<'_>) -> (String, bool) {
+    let wanted = set.spec().replicas();
+    let due = wanted - set.spec().update_strategy().rolling_update().partition();
+    let all = set.status().replicas();
+    let ready = set.status().ready_replicas();
+    let updated = set.status().updated_replicas();
     // Each member of a federation may run all replicas.
-    let is_sum = set.value["metadata"]["labels"][crate::federation::TEMPLATE].is_string();
+    let is_sum = set.metadata().labels().contains_key(crate::federation::TEMPLATE);
+
     let awaited = if ready < wanted {
         format!("{} pods to be ready", wanted - ready)
     } else if all > wanted && !is_sum {
@@ -50,9 +53,12 @@ fn stateful_set(set: &Doc) -> (String, bool) {
     (format!("Waiting for {awaited}..."), false)
 }
 
-fn daemon_set(set: &Doc) -> (String, bool) {
-    let (name, wanted) = (set.name(), status(set, "desiredNumberScheduled"));
-    let (updated, available) = (status(set, "updatedNumberScheduled"), status(set, "numberAvailable"));
+fn daemon_set(set: DaemonSet<'_>) -> (String, bool) {
+    let name = set.metadata().name();
+    let wanted = set.status().desired_number_scheduled();
+    let updated = set.status().updated_number_scheduled();
+    let available = set.status().number_available();
+
     let progress = if updated < wanted {
         format!("{updated} out of {wanted} new pods have been updated")
     } else if available < wanted {

@@ -1,7 +1,8 @@
 //! `rollout status`, with kubectl's messages.
 use crate::time_limit::within;
 use anyhow::{Result, anyhow, bail};
-use sampan_manifests::doc::{Doc, condition, number, text};
+use sampan_api::views::Deployment;
+use sampan_manifests::doc::Doc;
 use sampan_output::{progress, terminal};
 use sampan_session::{Session, WatchEvent};
 use serde_json::Value;
@@ -12,25 +13,29 @@ use std::time::Duration;
 /// # Errors
 /// If the rollout exceeded its deadline.
 pub fn verdict(deployment: &Value) -> Result<(String, bool)> {
-    let name = text(deployment, "/metadata/name");
-    if number(deployment, "/metadata/generation") > number(deployment, "/status/observedGeneration") {
+    let deployment = Deployment::new(deployment);
+    let name = deployment.metadata().name();
+    let status = deployment.status();
+    if deployment.metadata().generation() > status.observed_generation() {
         return Ok(("Waiting for deployment spec update to be observed...".to_owned(), false));
     }
-    if condition(deployment, "Progressing")["reason"] == "ProgressDeadlineExceeded" {
+
+    let progressing = status.conditions().iter().find(|one| one.type_() == "Progressing");
+    if progressing.is_some_and(|condition| condition.reason() == "ProgressDeadlineExceeded") {
         bail!("deployment \"{name}\" exceeded its progress deadline");
     }
-    let wanted = deployment
-        .pointer("/spec/replicas")
-        .and_then(Value::as_i64)
-        .unwrap_or(1);
-    let of = |field: &str| number(deployment, &format!("/status/{field}"));
-    let (replicas, updated, available) = (of("replicas"), of("updatedReplicas"), of("availableReplicas"));
+
+    let wanted = deployment.spec().replicas();
+    let replicas = status.replicas();
+    let updated = status.updated_replicas();
+    let available = status.available_replicas();
     let waiting = |what: String| {
         Ok((
             format!("Waiting for deployment \"{name}\" rollout to finish: {what}..."),
             false,
         ))
     };
+
     if updated < wanted {
         return waiting(format!("{updated} out of {wanted} new replicas have been updated"));
     }

@@ -6,10 +6,8 @@ use super::{
 use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_manifests::{
-    doc::{Doc, entries, list, plain, text},
-    manifest::MAX_BYTES,
-};
+use sampan_api::views::{ConfigMap, Container, EnvVar, EnvVarSource};
+use sampan_manifests::{doc::Doc, manifest::MAX_BYTES};
 use sampan_output::terminal;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
@@ -69,17 +67,19 @@ pub async fn run(args: EnvArgs, session: &Session) -> Result<()> {
             _ => words.push(word.clone()),
         }
     }
+
     let mut changes = Changes::parse(&words)?;
     if let Some(from) = &args.source.from {
         changes.set.extend(args.source.variables(from, session).await?);
     }
     for variable in &mut changes.set {
-        variable["name"] = format!("{}{}", args.source.prefix, text(variable, "/name")).into();
+        variable[EnvVar::NAME] = format!("{}{}", args.source.prefix, EnvVar::new(variable).name()).into();
     }
     changes.leave_out_removed();
     if changes.is_empty() && !args.list {
         bail!("at least one change is required: KEY=VALUE, KEY- or --from=configmap/NAME");
     }
+
     let mut errors = ErrorTracker::default();
     for doc in args.selected.objects(names, session, &mut errors).await? {
         let done = if args.list {
@@ -124,19 +124,24 @@ impl Source {
 
     fn references(&self, source: &Doc) -> Result<Vec<Value>> {
         let reference = match source.kind.kind {
-            "ConfigMap" => "configMapKeyRef",
-            "Secret" => "secretKeyRef",
+            "ConfigMap" => EnvVarSource::CONFIG_MAP_KEY_REF.name,
+            "Secret" => EnvVarSource::SECRET_KEY_REF.name,
             _ => bail!(
                 "cannot take variables from {}: only from config maps and secrets",
                 source.full_name()
             ),
         };
-        if let Some(missing) = self.keys.iter().find(|key| source.at("/data").get(key).is_none()) {
+
+        // A Secret has its data in the same place.
+        let data = ConfigMap::new(&source.value).data();
+        if let Some(missing) = self.keys.iter().find(|key| !data.contains_key(key)) {
             bail!("{} has no key \"{missing}\"", source.full_name());
         }
-        let keys = entries(&source.value, "/data").map(|(key, _)| key);
-        let keys = keys.filter(|key| self.keys.is_empty() || self.keys.contains(key));
-        let variable = |key: &String| {
+
+        let keys = data
+            .keys()
+            .filter(|key| self.keys.is_empty() || self.keys.iter().any(|wanted| wanted == key));
+        let variable = |key: &str| {
             let value = json!({reference: {"name": source.name(), "key": key}});
             json!({"name": variable_name(key), "valueFrom": value})
         };
@@ -166,25 +171,28 @@ async fn change(
 ) -> Result<()> {
     let mut changed = Vec::new();
     for (field, container) in selected(doc, pattern)? {
-        let env = list(container, "/env");
-        let differs = |old: &&Value| changes.sets(text(old, "/name")).is_some_and(|new| new != *old);
+        let env = container.env();
+        let differs = |old: &EnvVar<'_>| changes.sets(old.name()).is_some_and(|new| new != old.json());
         if let Some(old) = env.iter().find(differs).filter(|_| !overwrite) {
             bail!(
                 "'{}' already has a value ({}), and --overwrite is false",
-                text(old, "/name"),
-                plain(&old["value"])
+                old.name(),
+                old.value()
             );
         }
-        let patch = changes.patch(env);
+
+        let patch = changes.patch(env.as_slice());
         if !patch.is_empty() {
             // Without an order, new variables would come first, and could not refer to the others.
-            let order = Vec::from_iter(changes.applied(env).iter().map(|one| json!({"name": one["name"]})));
+            let applied = changes.applied(env.as_slice());
+            let order = Vec::from_iter(applied.iter().map(|one| json!({"name": EnvVar::new(one).name()})));
             changed.push((
                 field,
-                json!({"name": container["name"], "env": patch, "$setElementOrder/env": order}),
+                json!({"name": container.name(), "env": patch, "$setElementOrder/env": order}),
             ));
         }
     }
+
     if changed.is_empty() {
         return Ok(());
     }
@@ -192,9 +200,9 @@ async fn change(
 }
 
 /// Returns the containers whose names match. Warns if there are none.
-fn selected<'a>(doc: &'a Doc, pattern: &str) -> Result<Vec<(&'static str, &'a Value)>> {
+fn selected<'a>(doc: &'a Doc, pattern: &str) -> Result<Vec<(&'static str, Container<'a>)>> {
     let mut found = containers(doc)?;
-    found.retain(|(_, container)| matches(pattern, text(container, "/name")));
+    found.retain(|(_, container)| matches(pattern, container.name()));
     if found.is_empty() {
         terminal::warn(&format!("{} has no container named \"{pattern}\"", doc.full_name()));
     }
@@ -203,13 +211,8 @@ fn selected<'a>(doc: &'a Doc, pattern: &str) -> Result<Vec<(&'static str, &'a Va
 
 fn print_variables(doc: &Doc, pattern: &str, changes: &Changes) -> Result<()> {
     for (_, container) in selected(doc, pattern)? {
-        println!(
-            "# {} {}, container {}",
-            doc.kind.kind,
-            doc.name(),
-            text(container, "/name")
-        );
-        let env = changes.applied(list(container, "/env"));
+        println!("# {} {}, container {}", doc.kind.kind, doc.name(), container.name());
+        let env = changes.applied(container.env().as_slice());
         for variable in env {
             println!("{}", terminal::printable(&shown(&variable)));
         }

@@ -3,6 +3,7 @@ use super::{Selected, changed_containers, containers, merge, split};
 use crate::commands::write_args::WriteArgs;
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_api::views::Container;
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
@@ -64,14 +65,19 @@ fn change(doc: &Doc, images: &[(&str, &str)]) -> Result<Value> {
         let before = changes.len();
         let named = containers
             .iter()
-            .filter(|(_, container)| *name == "*" || container["name"] == *name);
-        changes.extend(named.map(|(field, container)| (*field, json!({"name": container["name"], "image": image}))));
+            .filter(|(_, container)| *name == "*" || container.name() == *name);
+        changes.extend(named.map(|(field, container)| (*field, json!({"name": container.name(), "image": image}))));
         if changes.len() == before {
             bail!("{} has no container named \"{name}\"", doc.full_name());
         }
     }
+
     // The order in the patch becomes that of the containers.
-    changes.sort_by_key(|(_, change)| containers.iter().position(|(_, known)| known["name"] == change["name"]));
+    changes.sort_by_key(|(_, change)| {
+        containers
+            .iter()
+            .position(|(_, known)| known.name() == Container::new(change).name())
+    });
     Ok(changed_containers(changes))
 }
 

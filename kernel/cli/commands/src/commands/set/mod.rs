@@ -6,14 +6,17 @@ mod single;
 mod variables;
 
 use super::write_args::WriteArgs;
-use crate::targets::TargetArgs;
+use crate::{
+    any_object::{CRON_TEMPLATE_PATH, SPEC, TEMPLATE_PATH, below},
+    targets::TargetArgs,
+};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use sampan_api::rpc::{PatchRequest, PatchType, write_response::Outcome};
-use sampan_manifests::{
-    doc::{Doc, list},
-    manifest::Files,
+use sampan_api::{
+    rpc::{PatchRequest, PatchType, write_response::Outcome},
+    views::{Container, PodSpec, PodTemplateSpec},
 };
+use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Map, Value};
 
@@ -89,12 +92,17 @@ fn split(mut args: Vec<String>) -> (Vec<String>, Vec<String>) {
 }
 
 /// Returns the fields that lead to an object's pod spec.
-fn path(doc: &Doc) -> Result<&'static [&'static str]> {
-    let has = |pointer: &str| doc.at(pointer).is_object();
+fn path(doc: &Doc) -> Result<Vec<&'static str>> {
+    let has_spec = |template| {
+        PodTemplateSpec::new(below(&doc.value, template))
+            .spec()
+            .json()
+            .is_object()
+    };
     match doc.built_in_kind() {
-        "Pod" => Ok(&["spec"]),
-        _ if has("/spec/template/spec") => Ok(&["spec", "template", "spec"]),
-        _ if has("/spec/jobTemplate/spec/template/spec") => Ok(&["spec", "jobTemplate", "spec", "template", "spec"]),
+        "Pod" => Ok(vec![SPEC]),
+        _ if has_spec(TEMPLATE_PATH) => Ok([TEMPLATE_PATH, &[SPEC]].concat()),
+        _ if has_spec(CRON_TEMPLATE_PATH) => Ok([CRON_TEMPLATE_PATH, &[SPEC]].concat()),
         _ => bail!(
             "{} creates no pods: specify a workload, such as a deployment or a job",
             doc.full_name()
@@ -103,13 +111,14 @@ fn path(doc: &Doc) -> Result<&'static [&'static str]> {
 }
 
 /// Returns the containers of an object's pods, with the field of the pod spec in which each is.
-fn containers(doc: &Doc) -> Result<Vec<(&'static str, &Value)>> {
-    let spec = format!("/{}", path(doc)?.join("/"));
-    let of = |field: &'static str| {
-        let containers = list(&doc.value, &format!("{spec}/{field}")).iter();
-        containers.map(move |container| (field, container))
-    };
-    Ok(of("containers").chain(of("initContainers")).collect())
+fn containers(doc: &Doc) -> Result<Vec<(&'static str, Container<'_>)>> {
+    let spec = PodSpec::new(below(&doc.value, &path(doc)?));
+    let main = spec.containers().iter().map(|one| (PodSpec::CONTAINERS.name, one));
+    let init = spec
+        .init_containers()
+        .iter()
+        .map(|one| (PodSpec::INIT_CONTAINERS.name, one));
+    Ok(main.chain(init).collect())
 }
 
 /// Returns whether a name matches a pattern, in which `*` stands for any text.
@@ -186,7 +195,7 @@ mod tests {
             let found = containers(&doc)?;
             Ok(found
                 .iter()
-                .map(|(field, one)| format!("{field} {}", one["name"]))
+                .map(|(field, one)| format!("{field} {:?}", one.name()))
                 .collect())
         };
         let pod = json!({"containers": [{"name": "a"}], "initContainers": [{"name": "b"}]});

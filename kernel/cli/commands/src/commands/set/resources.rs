@@ -3,7 +3,7 @@ use super::{Selected, changed_containers, containers, matches, merge};
 use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::json::FieldValue;
+use sampan_api::views::ResourceRequirements;
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
@@ -57,7 +57,10 @@ impl Change {
     /// Returns the field `resources` of the containers.
     fn resources(&self) -> Result<Value> {
         let mut resources = json!({});
-        for (field, text) in [("limits", &self.limits), ("requests", &self.requests)] {
+        for (field, text) in [
+            (ResourceRequirements::LIMITS, &self.limits),
+            (ResourceRequirements::REQUESTS, &self.requests),
+        ] {
             if let Some(text) = text {
                 resources[field] = targets::pairs(text)?.into();
             }
@@ -71,9 +74,9 @@ impl Change {
     /// Returns the change of an object's pod spec.
     fn of(&self, doc: &Doc, resources: &Value) -> Result<Value> {
         let containers = containers(doc)?.into_iter();
-        let named = containers.filter(|(_, container)| matches(&self.containers, container["name"].text()));
+        let named = containers.filter(|(_, container)| matches(&self.containers, container.name()));
         let changed =
-            named.map(|(field, container)| (field, json!({"name": container["name"], "resources": resources})));
+            named.map(|(field, container)| (field, json!({"name": container.name(), "resources": resources})));
         let changed: Vec<_> = changed.collect();
         if changed.is_empty() {
             bail!("{} has no container named \"{}\"", doc.full_name(), self.containers);

@@ -3,7 +3,8 @@ use super::{Selected, merge};
 use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_manifests::doc::{Doc, entries};
+use sampan_api::views::Service;
+use sampan_manifests::doc::Doc;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Map, Value, json};
 
@@ -59,8 +60,9 @@ async fn select(
             doc.full_name()
         );
     }
-    let old = entries(&doc.value, "/spec/selector");
-    let mut selector: Map<String, Value> = old.map(|(key, _)| (key.clone(), Value::Null)).collect();
+
+    let old = Service::new(&doc.value).spec().selector();
+    let mut selector: Map<String, Value> = old.keys().map(|key| (key.to_owned(), Value::Null)).collect();
     selector.extend(labels.clone());
     let patch = json!({"spec": {"selector": selector}});
     write_flags

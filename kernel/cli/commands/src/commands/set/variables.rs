@@ -1,6 +1,6 @@
 //! Changes of environment variables: read from the command line, made in a container's list, and sent as a patch.
 use anyhow::{Result, bail};
-use sampan_manifests::doc::{entries, text};
+use sampan_api::views::EnvVar;
 use serde_json::{Map, Value, json};
 
 /// Changes of the environment.
@@ -44,18 +44,16 @@ impl Changes {
 
     /// Returns the new item for a variable. The last one counts.
     pub fn sets(&self, name: &str) -> Option<&Value> {
-        self.set.iter().rfind(|variable| variable["name"] == name)
+        self.set.iter().rfind(|variable| name_of(variable) == name)
     }
 
     /// Returns the variables of a container with the changes.
     pub fn applied(&self, env: &[Value]) -> Vec<Value> {
         let kept = env.iter().filter(|old| !has_name(old, &self.remove));
-        let mut new: Vec<Value> = kept
-            .map(|old| self.sets(text(old, "/name")).unwrap_or(old).clone())
-            .collect();
+        let mut new: Vec<Value> = kept.map(|old| self.sets(name_of(old)).unwrap_or(old).clone()).collect();
         for variable in &self.set {
-            if !new.iter().any(|known| known["name"] == variable["name"]) {
-                new.extend(self.sets(text(variable, "/name")).cloned());
+            if !new.iter().any(|known| name_of(known) == name_of(variable)) {
+                new.extend(self.sets(name_of(variable)).cloned());
             }
         }
         new
@@ -65,21 +63,25 @@ impl Changes {
     pub fn patch(&self, env: &[Value]) -> Vec<Value> {
         let mut patch = Vec::new();
         for new in self.applied(env) {
-            match env.iter().find(|old| old["name"] == new["name"]) {
+            match env.iter().find(|old| name_of(old) == name_of(&new)) {
                 None => patch.push(new),
                 Some(old) if *old == new => {}
                 Some(old) => patch.push(difference(old, &new)),
             }
         }
         let gone = env.iter().filter(|old| has_name(old, &self.remove));
-        patch.extend(gone.map(|old| json!({"name": old["name"], "$patch": "delete"})));
+        patch.extend(gone.map(|old| json!({"name": name_of(old), "$patch": "delete"})));
         patch
     }
 }
 
+fn name_of(variable: &Value) -> &str {
+    EnvVar::new(variable).name()
+}
+
 /// Reports whether a variable has one of these names.
 fn has_name(variable: &Value, names: &[String]) -> bool {
-    names.iter().any(|name| variable["name"] == *name)
+    names.iter().any(|name| name_of(variable) == name)
 }
 
 /// Returns the merge patch that turns one value into another.
@@ -98,15 +100,23 @@ fn difference(old: &Value, new: &Value) -> Value {
 
 /// Formats a variable: as KEY=VALUE, or as a comment that says where its value comes from.
 pub fn shown(variable: &Value) -> String {
-    let name = text(variable, "/name");
-    let Some((kind, from)) = entries(variable, "/valueFrom").next() else {
-        return format!("{name}={}", text(variable, "/value"));
-    };
-    let source = match kind.as_str() {
-        "configMapKeyRef" => format!("configmap {}, key {}", text(from, "/name"), text(from, "/key")),
-        "secretKeyRef" => format!("secret {}, key {}", text(from, "/name"), text(from, "/key")),
-        "fieldRef" => format!("field path {}", text(from, "/fieldPath")),
-        _ => format!("resource field {}", text(from, "/resource")),
+    let variable = EnvVar::new(variable);
+    let name = variable.name();
+    let from = variable.value_from();
+    if from.json().as_object().is_none_or(Map::is_empty) {
+        return format!("{name}={}", variable.value());
+    }
+
+    let map = from.config_map_key_ref();
+    let secret = from.secret_key_ref();
+    let source = if map.is_set() {
+        format!("configmap {}, key {}", map.name(), map.key())
+    } else if secret.is_set() {
+        format!("secret {}, key {}", secret.name(), secret.key())
+    } else if from.field_ref().is_set() {
+        format!("field path {}", from.field_ref().field_path())
+    } else {
+        format!("resource field {}", from.resource_field_ref().resource())
     };
     format!("# {name} from {source}")
 }

@@ -19,7 +19,8 @@ pub async fn list(place: PathBuf, args: &S3Args, output: Option<&Format>) -> Res
         terminal::note(&format!("No snapshots found in {target}"));
         return Ok(());
     }
-    let (mut table, mut items) = (Table::new(["FILE", "SIZE", "AGE"]), Vec::new());
+    let mut table = Table::new(["FILE", "SIZE", "AGE"]);
+    let mut items = Vec::new();
     for Listed { modified, name, bytes } in files {
         let file = match target {
             Target::S3(..) => format!("{}/{name}", place.to_string_lossy().trim_end_matches('/')),

@@ -135,7 +135,9 @@ impl SaveArgs {
 }
 
 pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
-    let (protection, shown) = (args.protection()?, args.file.display());
+    let protection = args.protection()?;
+    let shown = args.file.display();
+
     if args.file == Path::new("-") {
         let mut out = std::io::stdout();
         ensure!(
@@ -150,6 +152,7 @@ pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
             !is_taken,
             "{shown} already exists: choose another name, or overwrite it with --force"
         );
+
         let mut content = Vec::new();
         let summary = receive(session, protection, &mut content).await?;
         let spinner = progress::spinner(&format!("uploading {}", size(content.len() as u64)));
@@ -186,7 +189,8 @@ async fn receive(session: &Session, protection: Protection, out: &mut dyn Write)
         Some(encryption) => Encoder::encrypted(out, encryption, &first.keys).context(CANNOT_WRITE)?,
         None => Encoder::Plain(out),
     };
-    let (bar, mut check) = (progress::stream("snapshot"), ChecksumVerifier::default());
+    let bar = progress::stream("snapshot");
+    let mut check = ChecksumVerifier::default();
     let mut chunk = Some(first.data);
     while let Some(data) = chunk {
         check.push(&data);

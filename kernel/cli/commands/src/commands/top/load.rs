@@ -1,8 +1,11 @@
 //! Load of nodes and containers: the difference between two samples of their counters.
 use super::details::Details;
 use anyhow::Result;
-use sampan_api::{quantity, rpc};
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_api::{
+    quantity, rpc,
+    views::{Map, NodeMetrics, PodMetrics},
+};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal::warn_of;
 use sampan_session::Session;
 use serde_json::Value;
@@ -40,14 +43,11 @@ pub struct PodLoad {
 
 impl Load {
     /// Reads the `usage` of a NodeMetrics, or of a container of a PodMetrics.
-    fn of_usage(metrics: &Value) -> Self {
+    fn of_usage(usage: Map<'_, &Value>) -> Self {
+        let amount = |resource| usage.get(resource).and_then(Value::as_str).unwrap_or_default();
         Load {
-            millicores: quantity::millis(text(metrics, "/usage/cpu"))
-                .ok()
-                .map(i64::unsigned_abs),
-            memory: quantity::units(text(metrics, "/usage/memory"))
-                .ok()
-                .map(i64::unsigned_abs),
+            millicores: quantity::millis(amount("cpu")).ok().map(i64::unsigned_abs),
+            memory: quantity::units(amount("memory")).ok().map(i64::unsigned_abs),
         }
     }
 }
@@ -56,7 +56,7 @@ impl NodeLoad {
     pub fn of_metrics(metrics: &Doc) -> Self {
         NodeLoad {
             name: metrics.name().to_owned(),
-            load: Load::of_usage(&metrics.value),
+            load: Load::of_usage(NodeMetrics::new(&metrics.value).usage()),
             details: Details::default(),
             pods: Vec::new(),
         }
@@ -65,14 +65,14 @@ impl NodeLoad {
 
 impl PodLoad {
     pub fn of_metrics(metrics: &Doc) -> Self {
-        let containers = list(&metrics.value, "/containers").iter();
+        let containers = PodMetrics::new(&metrics.value).containers().iter();
         PodLoad {
             namespace: metrics.namespace().to_owned(),
             name: metrics.name().to_owned(),
             uid: String::new(),
             is_asleep: false,
             containers: containers
-                .map(|one| (text(one, "/name").to_owned(), Load::of_usage(one)))
+                .map(|one| (one.name().to_owned(), Load::of_usage(one.usage())))
                 .collect(),
             details: Details::default(),
         }

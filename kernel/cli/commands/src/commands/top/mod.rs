@@ -6,7 +6,10 @@ use crate::targets::{self, Scope};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use load::{Load, NodeLoad, PodLoad, measure};
-use sampan_api::{kinds, quantity};
+use sampan_api::{
+    kinds, quantity,
+    views::{Node, Pod},
+};
 use sampan_manifests::doc::Doc;
 use sampan_output::{
     Table,
@@ -150,10 +153,13 @@ async fn measured_pods(args: &PodArgs, session: &Session) -> Result<()> {
             return Ok(());
         }
         // The other nodes need not be asked for a single pod.
-        [pod] if pod.text("/spec/nodeName").is_empty() => bail!("{} is not bound to a node yet", pod.full_name()),
-        [pod] => pod.text("/spec/nodeName"),
+        [pod] => match Pod::new(&pod.value).spec().node_name() {
+            "" => bail!("{} is not bound to a node yet", pod.full_name()),
+            node => node,
+        },
         _ => "",
     };
+
     let mut loads: Vec<PodLoad> = measure(node, args.shown.is_wide(), session)
         .await?
         .into_iter()
@@ -224,12 +230,15 @@ fn node_table(nodes: &[Doc], loads: &[NodeLoad], shown: &SelectionArgs) -> Table
     };
     let mut rows: Vec<_> = nodes.iter().map(|node| (measured(node), node)).collect();
     rows.sort_by_key(|((load, _), node)| (order(*load, shown.sort_by), node.name().to_owned()));
+
     let mut headers = vec!["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"];
     headers.extend(shown.is_wide().then_some(details::HEADERS).into_iter().flatten());
     let mut table = Table::new(headers);
     for ((load, details), node) in rows {
-        let cores = quantity::millis(node.text("/status/allocatable/cpu")).ok();
-        let memory = quantity::units(node.text("/status/allocatable/memory")).ok();
+        let allocatable = Node::new(&node.value).status().allocatable();
+        let amount = |resource| allocatable.get(resource).and_then(Value::as_str).unwrap_or_default();
+        let cores = quantity::millis(amount("cpu")).ok();
+        let memory = quantity::units(amount("memory")).ok();
         let mut row = vec![
             node.name().to_owned(),
             cpu(load),
@@ -246,6 +255,7 @@ fn node_table(nodes: &[Doc], loads: &[NodeLoad], shown: &SelectionArgs) -> Table
 fn pod_table(mut loads: Vec<PodLoad>, args: &PodArgs) -> Table {
     let by = args.shown.sort_by;
     loads.sort_by_key(|pod| (order(pod.total(), by), pod.namespace.clone(), pod.name.clone()));
+
     let mut headers = Vec::new();
     headers.extend(args.all_namespaces.then_some("NAMESPACE"));
     headers.extend(args.containers.then_some("POD"));
@@ -254,6 +264,7 @@ fn pod_table(mut loads: Vec<PodLoad>, args: &PodArgs) -> Table {
     let has_sleepers = loads.iter().any(|pod| pod.is_asleep);
     headers.extend(has_sleepers.then_some("ASLEEP"));
     let mut table = Table::new(headers);
+
     for mut pod in loads {
         let total = (pod.name.clone(), pod.total());
         let rows = if args.containers {
@@ -263,6 +274,7 @@ fn pod_table(mut loads: Vec<PodLoad>, args: &PodArgs) -> Table {
         } else {
             vec![total]
         };
+
         for (name, load) in rows {
             let mut row = Vec::new();
             row.extend(args.all_namespaces.then(|| pod.namespace.clone()));

@@ -7,6 +7,7 @@ use sampan_api::{
     kinds,
     plugin::{self, BUILTIN},
     rpc::{self, Selection},
+    views::{Member, MemberStatus, Plugin},
 };
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, contexts::Access, plugin_upload};
@@ -88,11 +89,12 @@ impl Inventory {
     }
 
     async fn read_exports(&mut self, session: &Session) {
-        let has_two_contracts = |plugin: &&Doc| matches!(plugin.text("/spec/world"), "scheduler" | "ingress");
+        let has_two_contracts =
+            |plugin: &&Doc| matches!(Plugin::new(&plugin.value).spec().world(), "scheduler" | "ingress");
         let plugins = self.all(plugin::RESOURCE).filter(has_two_contracts);
         for plugin in Vec::from_iter(plugins.filter(|plugin| !is_builtin(plugin)).cloned()) {
             let name = plugin.name().to_owned();
-            match exports_of(plugin.text("/spec/digest"), session).await {
+            match exports_of(Plugin::new(&plugin.value).spec().digest(), session).await {
                 Ok(exports) => drop(self.exports.insert(name, exports)),
                 Err(error) => self
                     .unread
@@ -104,11 +106,13 @@ impl Inventory {
 
 /// Returns whether an upgrade replaces the component of a plugin.
 pub fn is_builtin(plugin: &Doc) -> bool {
-    plugin.value["metadata"]["annotations"][BUILTIN] == plugin.text("/spec/digest")
+    let plugin = Plugin::new(&plugin.value);
+    plugin.metadata().annotations().get(BUILTIN) == Some(plugin.spec().digest())
 }
 
 async fn flags_of(member: &Doc, access: &Access) -> Result<Value> {
-    let address = member.at("/status/kubeAPI").as_str();
+    let status = Member::new(&member.value).status();
+    let address = status.has(MemberStatus::KUBE_API).then_some(status.kube_api());
     let endpoint = Endpoint {
         url: format!("https://{}", address.context("it serves no Kubernetes API")?),
         ca_pem: access.ca_pem.clone(),
@@ -135,9 +139,7 @@ async fn exports_of(digest: &str, session: &Session) -> Result<Vec<String>> {
     };
     let bytes = session.retry(fetch).await?;
 
-    let (mut plugins, chunks) = (
-        session.plugins(),
-        plugin_upload::chunks(rpc::PluginHeader::default(), &bytes),
-    );
+    let mut plugins = session.plugins();
+    let chunks = plugin_upload::chunks(rpc::PluginHeader::default(), &bytes);
     Ok(session.once(plugins.inspect(chunks)).await?.exports)
 }

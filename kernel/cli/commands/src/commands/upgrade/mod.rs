@@ -41,7 +41,8 @@ pub async fn run(args: UpgradeArgs, global: &Global) -> Result<ExitCode> {
          the servers first, as docs/operations/upgrade.md of the manual describes"
     );
 
-    let (session, access) = (global.session()?, global.access()?);
+    let session = global.session()?;
+    let access = global.access()?;
     let spinner = progress::spinner("reading the cluster's objects, flags and plugins");
     let inventory = Inventory::read(&session, &access).await;
     spinner.finish_and_clear();

@@ -1,8 +1,10 @@
 //! `volume browse`, `export` and `import`: the files of a claim, without a pod.
 use super::{POLL_INTERVAL, claim_key};
+use crate::any_object::metadata_of;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use sampan_api::{rpc, storage};
+use sampan_api::{rpc, storage, views::PersistentVolumeClaim};
+use sampan_manifests::doc::Doc;
 use sampan_output::{
     Table,
     progress::{self, size},
@@ -103,12 +105,14 @@ pub async fn browse(args: BrowseArgs, session: &Session) -> Result<()> {
     let mut parts = session
         .retry(|| async { session.volumes().browse(request.clone()).await })
         .await?;
+
     let mut files = Vec::new();
     while let Some(part) = parts.message().await.map_err(|status| session.error(status))? {
         io::stdout().write_all(&part.data)?;
         files.extend(part.files);
     }
     files.sort_by(|one, other| one.name.cmp(&other.name));
+
     let mut table = Table::new(["MODE", "OWNER", "SIZE", "MODIFIED", "NAME"]);
     for file in &files {
         let time = jiff::Timestamp::from_second(file.modified).unwrap_or_default();
@@ -122,6 +126,7 @@ pub async fn browse(args: BrowseArgs, session: &Session) -> Result<()> {
             name,
         ]);
     }
+
     if !files.is_empty() {
         print!("{}", table.to_text(true));
     }
@@ -176,7 +181,8 @@ async fn download(claim: &rpc::VolumeClaim, out: &mut impl Write, session: &Sess
     let mut chunks = session
         .retry(|| async { session.volumes().export(claim.clone()).await })
         .await?;
-    let (bar, mut bytes) = (progress::stream("exporting"), 0);
+    let bar = progress::stream("exporting");
+    let mut bytes = 0;
     while let Some(chunk) = chunks.message().await.map_err(|status| session.error(status))? {
         out.write_all(&chunk.data).context("cannot write the archive")?;
         bytes += chunk.data.len() as u64;
@@ -199,6 +205,7 @@ pub async fn import(args: ImportArgs, session: &Session) -> Result<()> {
         !COMPRESSED.iter().any(|start| data.starts_with(start)),
         "the archive is compressed: decompress it, as in `zcat FILE | sampan volume import CLAIM -`"
     );
+
     bind(&args.claim, session).await?;
     let claim = args.claim.message(session);
     let first = rpc::ImportVolumeRequest {
@@ -206,7 +213,9 @@ pub async fn import(args: ImportArgs, session: &Session) -> Result<()> {
         replace: args.replace,
         data: data.into(),
     };
-    let ((sender, receiver), (failed, mut failure)) = (mpsc::channel(4), oneshot::channel());
+
+    let (sender, receiver) = mpsc::channel(4);
+    let (failed, mut failure) = oneshot::channel();
     let bar = progress::stream("importing");
     let sent = bar.clone();
     // A task of the runtime would keep the program from ending while it waits for input.
@@ -227,6 +236,7 @@ pub async fn import(args: ImportArgs, session: &Session) -> Result<()> {
             };
         }
     });
+
     let answer = session.volumes().import(ReceiverStream::new(receiver)).await;
     bar.finish_and_clear();
     let imported = match (answer, failure.try_recv()) {
@@ -234,6 +244,7 @@ pub async fn import(args: ImportArgs, session: &Session) -> Result<()> {
         (Err(_), Ok(error)) => return Err(error).with_context(unreadable),
         (Err(status), _) => return Err(session.error(status)),
     };
+
     println!(
         "imported {} entries ({}) into the claim {}",
         imported.entries,
@@ -251,9 +262,16 @@ fn read_chunk(input: &mut impl Read) -> io::Result<Vec<u8>> {
 
 /// Waits until a claim is bound. One that waits for its first pod gets a node as if the scheduler had chosen it.
 async fn bind(args: &ClaimArgs, session: &Session) -> Result<()> {
-    let (key, began) = (claim_key(&args.claim, session), Instant::now());
+    let key = claim_key(&args.claim, session);
+    let began = Instant::now();
+    let is_pending = |claim: &Doc| PersistentVolumeClaim::new(&claim.value).status().phase() == "Pending";
+
     let mut claim = session.get(&key).await?;
-    if claim.text("/status/phase") == "Pending" && claim.at("/metadata/annotations")[storage::SELECTED_NODE].is_null() {
+    if is_pending(&claim)
+        && !metadata_of(&claim.value)
+            .annotations()
+            .contains_key(storage::SELECTED_NODE)
+    {
         let nodes = session.list(&rpc::Selection::of("nodes")).await?.objects;
         let mut chosen = nodes
             .iter()
@@ -267,7 +285,8 @@ async fn bind(args: &ClaimArgs, session: &Session) -> Result<()> {
         let patch = json!({"metadata": {"annotations": {storage::SELECTED_NODE: node.name()}}});
         session.merge(&key, &patch, 0).await?;
     }
-    while claim.text("/status/phase") == "Pending" {
+
+    while is_pending(&claim) {
         ensure!(
             began.elapsed() < BIND_TIMEOUT,
             "the claim {0} gets no volume: see `sampan describe pvc {0}`",

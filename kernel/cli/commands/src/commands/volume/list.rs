@@ -1,7 +1,12 @@
 //! `volume ls`: claims with their volumes, and what the nodes measure of these.
+use crate::any_object::metadata_of;
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::{pod_model::well_known::LAST_BACKUP, rpc, storage};
+use sampan_api::{
+    pod_model::well_known::LAST_BACKUP,
+    rpc, storage,
+    views::{ObjectMeta, PersistentVolumeClaim},
+};
 use sampan_kinds::volume::phase;
 use sampan_manifests::{
     doc::{Doc, plain},
@@ -47,31 +52,39 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
         .await?;
     // Listed last, so that the data of a new volume is no orphan.
     let volumes = session.list(&rpc::Selection::of(storage::VOLUMES)).await?.objects;
-    let volumes: HashMap<&str, &Doc> = volumes.iter().map(|volume| (volume.name(), volume)).collect();
+    let volumes: HashMap<_, _> = volumes
+        .iter()
+        .map(|volume| (volume.name(), metadata_of(&volume.value)))
+        .collect();
     // During a move two nodes have data of one name.
     let usages: HashMap<_, _> = measured
         .volumes
         .iter()
         .map(|usage| ((usage.node.as_str(), usage.volume.as_str()), usage))
         .collect();
+
     let item = |claim: &Doc| {
-        let name = claim.text("/spec/volumeName");
-        let meta = volumes.get(name).map_or(&Value::Null, |volume| volume.at("/metadata"));
-        let node = &meta["labels"][storage::NODE_LABEL];
-        let usage = usages.get(&(node.as_str().unwrap_or_default(), name));
+        let view = PersistentVolumeClaim::new(&claim.value);
+        let name = view.spec().volume_name();
+        let volume = volumes.get(name);
+        let node = volume.and_then(|volume| volume.labels().get(storage::NODE_LABEL));
+        let target = volume.and_then(|volume| volume.annotations().get(storage::MOVE_TO));
+        let usage = usages.get(&(node.unwrap_or_default(), name));
         json!({
             "namespace": claim.namespace(), "claim": claim.name(), "status": phase(&claim.value), "volume": name,
-            "class": claim.at("/spec/storageClassName"), "node": node, "movingTo": meta["annotations"][storage::MOVE_TO],
-            "capacityBytes": storage::bytes(claim.at("/status/capacity")),
+            "class": view.spec().storage_class_name(), "node": node, "movingTo": target,
+            "capacityBytes": storage::bytes(view.status().capacity().json()),
             "usedBytes": usage.and_then(|usage| usage.used_bytes), "diskBytes": usage.map(|usage| usage.disk_bytes),
-            "lastBackupTime": claim.at("/metadata/annotations")[LAST_BACKUP],
+            "lastBackupTime": view.metadata().annotations().get(LAST_BACKUP),
         })
     };
     let items: Vec<Value> = claims.iter().map(item).collect();
+
     let orphans = Vec::from_iter(measured.volumes.iter().filter(|data| is_orphan(data, &volumes)));
     let orphan =
         |data: &&rpc::VolumeUsage| json!({"node": data.node, "volume": data.volume, "diskBytes": data.disk_bytes});
     let list = json!({"kind": "VolumeList", "items": items, "orphans": Vec::from_iter(orphans.iter().map(orphan))});
+
     match format {
         Format::Json => println!("{}", pretty(&list)),
         Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&list)?),
@@ -79,6 +92,7 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
         Format::Table | Format::Wide => print_table(&items, args, matches!(format, Format::Wide)),
         _ => bail!("unsupported output format: use wide, json or yaml"),
     }
+
     for data in orphans {
         terminal::warn(&format!(
             "node {} has {} in node/volumes/{}, but no PersistentVolume refers to it: copy or remove the data there",
@@ -92,11 +106,11 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
 }
 
 /// Returns whether no volume refers to this data, as if it was created or moved after a restored snapshot.
-fn is_orphan(data: &rpc::VolumeUsage, volumes: &HashMap<&str, &Doc>) -> bool {
-    let meta = volumes
-        .get(data.volume.as_str())
-        .map_or(&Value::Null, |volume| volume.at("/metadata"));
-    meta["labels"][storage::NODE_LABEL] != data.node && meta["annotations"][storage::MOVE_TO].is_null()
+fn is_orphan(data: &rpc::VolumeUsage, volumes: &HashMap<&str, ObjectMeta<'_>>) -> bool {
+    volumes.get(data.volume.as_str()).is_none_or(|volume| {
+        volume.labels().get(storage::NODE_LABEL) != Some(&data.node)
+            && !volume.annotations().contains_key(storage::MOVE_TO)
+    })
 }
 
 fn print_table(items: &[Value], args: &ListArgs, wide: bool) {
@@ -120,6 +134,7 @@ fn print_table(items: &[Value], args: &ListArgs, wide: bool) {
         _ => true,
     };
     let shown = Vec::from_iter((0..headers.len()).filter(|at| is_shown(headers[*at])));
+
     let mut table = Table::new(shown.iter().map(|at| headers[*at]));
     for item in items {
         let text = |field: &str| Some(plain(&item[field])).filter(|text| !text.is_empty());

@@ -1,12 +1,12 @@
 //! `volume move`: asks the servers to move a volume, and follows the move. It goes on without this command.
 use super::{POLL_INTERVAL, claim_key};
+use crate::any_object::metadata_of;
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use sampan_api::{
-    Key, Reason,
-    json::FieldValue,
-    rpc,
+    Key, Reason, rpc,
     storage::{self, PodClaim},
+    views::{ObjectMeta, PersistentVolume, PersistentVolumeClaim, Pod},
 };
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
@@ -40,14 +40,17 @@ pub struct MoveArgs {
 
 pub async fn run(args: &MoveArgs, session: &Session) -> Result<()> {
     let claim = session.get(&claim_key(&args.claim, session)).await?;
+    let view = PersistentVolumeClaim::new(&claim.value);
     let name = claim.name();
     ensure!(
-        claim.text("/status/phase") == "Bound",
+        view.status().phase() == "Bound",
         "the claim {name} has no volume: see `sampan describe pvc {name}`"
     );
-    let key = Key::new(storage::VOLUMES, "", claim.text("/spec/volumeName"));
+
+    let key = Key::new(storage::VOLUMES, "", view.spec().volume_name());
     let patch = json!({"metadata": {"annotations": {storage::MOVE_TO: args.to}}});
     let written = session.merge(&key, &patch, 0).await?;
+
     let Some(target) = args.to.as_deref() else {
         println!(
             "the volume of the claim {name} stays on the node {}",
@@ -59,20 +62,30 @@ pub async fn run(args: &MoveArgs, session: &Session) -> Result<()> {
         println!("the volume of the claim {name} moves to the node {target}");
         return Ok(());
     }
+
     // The message of an earlier move may still be there.
-    let mut shown = written
-        .object
-        .as_ref()
-        .map_or("", |volume| volume.text("/status/message"))
-        .to_owned();
+    let shown = written.object.as_ref().map_or("", message_of).to_owned();
+    follow(&claim, &key, target, shown, args, session).await
+}
+
+/// Waits until a claim's volume is on a node, and prints each message that differs from the one `shown` before.
+async fn follow(
+    claim: &Doc,
+    key: &Key,
+    target: &str,
+    mut shown: String,
+    args: &MoveArgs,
+    session: &Session,
+) -> Result<()> {
+    let name = claim.name();
     loop {
-        let volume = session.get(&key).await?;
-        let message = volume.text("/status/message");
+        let volume = session.get(key).await?;
+        let message = message_of(&volume);
         if node_of(&volume) == target {
             println!("the volume of the claim {name} is on the node {target}");
             return Ok(());
         }
-        if volume.at("/metadata/annotations")[storage::MOVE_TO] != target {
+        if metadata_of(&volume.value).annotations().get(storage::MOVE_TO) != Some(target) {
             let why = if message.is_empty() {
                 "the move was cancelled"
             } else {
@@ -80,6 +93,7 @@ pub async fn run(args: &MoveArgs, session: &Session) -> Result<()> {
             };
             bail!("{why}; the volume stays on the node {}", node_of(&volume));
         }
+
         let waits_for_pods = message.starts_with(storage::MOVE_WAITS_FOR_PODS);
         if message != shown && !message.is_empty() {
             let advice = if waits_for_pods && !args.evict {
@@ -90,15 +104,23 @@ pub async fn run(args: &MoveArgs, session: &Session) -> Result<()> {
             terminal::note(&format!("{}{advice}", terminal::printable(message)));
             message.clone_into(&mut shown);
         }
+
         if waits_for_pods && args.evict {
-            evict_users(&claim, session).await?;
+            evict_users(claim, session).await?;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 fn node_of(volume: &Doc) -> &str {
-    volume.at("/metadata/labels")[storage::NODE_LABEL].text()
+    metadata_of(&volume.value)
+        .labels()
+        .get(storage::NODE_LABEL)
+        .unwrap_or_default()
+}
+
+fn message_of(volume: &Doc) -> &str {
+    PersistentVolume::new(&volume.value).status().message()
 }
 
 async fn evict_users(claim: &Doc, session: &Session) -> Result<()> {
@@ -107,11 +129,13 @@ async fn evict_users(claim: &Doc, session: &Session) -> Result<()> {
         .await?
         .objects
     {
-        let claims = PodClaim::among(pod.at("/spec/volumes"), pod.namespace(), pod.name());
+        let view = Pod::new(&pod.value);
+        let claims = PodClaim::among(view.spec().volumes().json(), pod.namespace(), pod.name());
         let uses = claims.iter().any(|named| named.key == claim.key()) && storage::holds_volumes(&pod.value);
-        if !uses || !pod.at("/metadata/deletionTimestamp").is_null() {
+        if !uses || view.metadata().has(ObjectMeta::DELETION_TIMESTAMP) {
             continue;
         }
+
         let request = rpc::DeleteRequest {
             evict: true,
             ..rpc::DeleteRequest::of(&pod.key(), pod.uid())

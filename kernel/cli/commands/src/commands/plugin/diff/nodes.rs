@@ -37,6 +37,7 @@ fn differing(table: &TableDiff) -> u64 {
 /// Formats the tables below the head: nodes, then entries.
 pub fn text(diff: &PluginDiff, wide: bool) -> String {
     let mut text = format!("\n{}", summary(diff).to_text(true));
+
     let entries = || {
         let of_node = |node: &'_ NodeDiff| {
             node.entries
@@ -46,11 +47,13 @@ pub fn text(diff: &PluginDiff, wide: bool) -> String {
         };
         diff.nodes.iter().flat_map::<Vec<_>, _>(of_node)
     };
+
     let there = entries().count();
     let shown = if wide { there } else { there.min(FEW) };
     if shown == 0 {
         return text;
     }
+
     let mut table = Table::new(["NODE", "TABLE", "ENTRY", "NOW", &format!("WITH {}", diff.candidate)]);
     for (node, entry) in entries().take(shown) {
         let cell = |words: &str, is_there: bool| match (words, is_there) {
@@ -59,7 +62,8 @@ pub fn text(diff: &PluginDiff, wide: bool) -> String {
             ("", true) => "…".to_owned(),
             (words, true) => words.to_owned(),
         };
-        let (was, is) = (entry.change != "added", entry.change != "removed");
+        let was = entry.change != "added";
+        let is = entry.change != "removed";
         let EntryDiff {
             table: of,
             key,
@@ -69,8 +73,10 @@ pub fn text(diff: &PluginDiff, wide: bool) -> String {
         } = &entry;
         table.row([node, of.clone(), key.clone(), cell(now, was), cell(then, is)]);
     }
+
     text.push('\n');
     text.push_str(&table.to_text(true));
+
     let all: u64 = diff.nodes.iter().flat_map(|node| &node.tables).map(differing).sum();
     if all > shown as u64 {
         let more = if shown < there {
@@ -90,9 +96,11 @@ fn summary(diff: &PluginDiff) -> Table {
             names.push(&table.table);
         }
     }
+
     let headers = ["NODE", "DECIDES"].into_iter().map(str::to_owned);
     let headers = headers.chain(names.iter().map(|name| name.to_uppercase()));
     let mut summary = Table::new(headers.chain(["NOTE".to_owned()]));
+
     for node in &diff.nodes {
         let counts = |name: &&String| {
             let of_name = node.tables.iter().find(|table| table.table == ***name);
@@ -112,6 +120,7 @@ fn summary(diff: &PluginDiff) -> Table {
             ("", _) => "?",
             (name, _) => name,
         };
+
         let start = [node.node.clone(), decides.to_owned()].into_iter();
         summary.row(start.chain(names.iter().map(counts)).chain([note]));
     }

@@ -1,8 +1,10 @@
 //! Changes for admission webhooks and policies.
-use super::check::{Check, Finding, described, joined, selects, texts};
+use super::check::{Check, Finding, described, joined, selects};
 use crate::commands::upgrade::inventory::Inventory;
-use sampan_manifests::doc::{Doc, list, text};
-use serde_json::Value;
+use sampan_api::views::{
+    List, RuleWithOperations, ValidatingAdmissionPolicy, ValidatingWebhook, ValidatingWebhookConfiguration,
+};
+use sampan_manifests::doc::Doc;
 
 const WEBHOOKS: [&str; 2] = [
     "mutatingwebhookconfigurations.admissionregistration.k8s.io",
@@ -60,64 +62,70 @@ fn of<'a>(inventory: &'a Inventory, resources: [&'static str; 2]) -> impl Iterat
 }
 
 /// Returns the webhooks and policies with rules for which `parts` has some.
-fn with_rules(inventory: &Inventory, parts: fn(&Value) -> Vec<&str>) -> Vec<Finding> {
+fn with_rules(inventory: &Inventory, parts: fn(RuleWithOperations<'_>) -> Vec<&str>) -> Vec<Finding> {
     described(of(inventory, WEBHOOKS).chain(of(inventory, POLICIES)), |object| {
-        let of_webhooks = list(&object.value, "/webhooks")
-            .iter()
-            .flat_map(|webhook| list(webhook, "/rules"));
-        let rules = of_webhooks.chain(list(&object.value, "/spec/matchConstraints/resourceRules"));
-        joined(rules.flat_map(parts))
+        // Mutating and validating kinds have their rules in the same places, and a policy's have the fields of a webhook's.
+        let webhooks = ValidatingWebhookConfiguration::new(&object.value).webhooks();
+        let of_webhooks = webhooks.iter().flat_map(ValidatingWebhook::rules);
+        let constraints = ValidatingAdmissionPolicy::new(&object.value).spec().match_constraints();
+        let of_policy = List::<RuleWithOperations<'_>>::new(constraints.resource_rules().json());
+        joined(of_webhooks.chain(of_policy).flat_map(parts))
     })
 }
 
 /// Returns whether a list of a rule has a name, or `*`.
-fn names(rule: &Value, field: &str, name: &str) -> bool {
-    texts(rule, field).any(|one| one == name || one == "*")
+fn names(list: List<'_, &str>, name: &str) -> bool {
+    list.contains(name) || list.contains("*")
 }
 
 fn locked_namespaces<'a>(inventory: &'a Inventory, configuration: &'a Doc) -> impl Iterator<Item = &'a str> {
-    let creates_pods = |rule: &Value| {
-        names(rule, "/apiGroups", "") && names(rule, "/operations", "CREATE") && names(rule, "/resources", "pods")
+    let creates_pods = |rule: RuleWithOperations<'_>| {
+        names(rule.api_groups(), "") && names(rule.operations(), "CREATE") && names(rule.resources(), "pods")
     };
-    let webhooks = list(&configuration.value, "/webhooks").iter();
-    let closing =
-        webhooks.filter(move |one| one["failurePolicy"] != "Ignore" && list(one, "/rules").iter().any(creates_pods));
+    let webhooks = ValidatingWebhookConfiguration::new(&configuration.value)
+        .webhooks()
+        .iter();
+    let closing = webhooks.filter(move |one| one.failure_policy() != "Ignore" && one.rules().iter().any(creates_pods));
 
     closing.flat_map(move |webhook| {
         let exempt = [
-            text(webhook, "/clientConfig/service/namespace"),
+            webhook.client_config().service().namespace(),
             "kube-system",
             "sampan-system",
         ];
-        let is_locked = move |one: &&Doc| exempt.contains(&one.name()) && selects(&webhook["namespaceSelector"], one);
+        let is_locked = move |one: &&Doc| exempt.contains(&one.name()) && selects(webhook.namespace_selector(), one);
         inventory.all("namespaces").filter(is_locked).map(Doc::name)
     })
 }
 
-fn written_by_controllers(rule: &Value) -> Vec<&str> {
+fn written_by_controllers(rule: RuleWithOperations<'_>) -> Vec<&str> {
     let is_new = |resource: &&str| match resource.split_once('/') {
         // A rule for the workload has seen the autoscaler's writes so far.
-        Some((workload, "scale")) => !texts(rule, "/resources").any(|one| one == workload),
+        Some((workload, "scale")) => !rule.resources().contains(workload),
         Some((_, subresource)) => ["status", "binding", "*"].contains(&subresource),
-        None => UNREVIEWED.contains(resource) || (*resource == "pods" && names(rule, "/operations", "DELETE")),
+        None => UNREVIEWED.contains(resource) || (*resource == "pods" && names(rule.operations(), "DELETE")),
     };
-    texts(rule, "/resources").filter(is_new).collect()
+    rule.resources().iter().filter(is_new).collect()
 }
 
-fn scaled_unseen(rule: &Value) -> Vec<&str> {
+fn scaled_unseen(rule: RuleWithOperations<'_>) -> Vec<&str> {
     let is_scalable = |resource: &&str| ["deployments", "replicasets", "statefulsets"].contains(resource);
-    let has_scale = |resource: &str| texts(rule, "/resources").any(|one| one.strip_suffix("/scale") == Some(resource));
-    let scaled = texts(rule, "/resources").filter(is_scalable);
+    let has_scale = |resource: &str| {
+        rule.resources()
+            .iter()
+            .any(|one| one.strip_suffix("/scale") == Some(resource))
+    };
+    let scaled = rule.resources().iter().filter(is_scalable);
     scaled
-        .filter(|resource| names(rule, "/operations", "UPDATE") && !has_scale(resource))
+        .filter(|resource| names(rule.operations(), "UPDATE") && !has_scale(resource))
         .collect()
 }
 
-fn other_versions(rule: &Value) -> Vec<&str> {
+fn other_versions(rule: RuleWithOperations<'_>) -> Vec<&str> {
     let has_never_matched = |group: &&str| match *group {
-        "autoscaling" => names(rule, "/apiVersions", "v1") && !names(rule, "/apiVersions", "v2"),
-        "events.k8s.io" => !names(rule, "/apiGroups", ""),
+        "autoscaling" => names(rule.api_versions(), "v1") && !names(rule.api_versions(), "v2"),
+        "events.k8s.io" => !names(rule.api_groups(), ""),
         _ => false,
     };
-    texts(rule, "/apiGroups").filter(has_never_matched).collect()
+    rule.api_groups().iter().filter(has_never_matched).collect()
 }

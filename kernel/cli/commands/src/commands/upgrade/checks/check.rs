@@ -1,10 +1,13 @@
 //! A row of the tables, and the ways in which its function finds objects.
-use crate::commands::upgrade::inventory::Inventory;
+use crate::{any_object::metadata_of, commands::upgrade::inventory::Inventory};
 use label_selector::Selector;
-use sampan_api::{Key, runtime_class::level_of_runtime};
-use sampan_manifests::doc::{Doc, list};
+use sampan_api::{
+    Key,
+    runtime_class::level_of_runtime,
+    views::{LabelSelector, NetworkPolicy, Node, Pod},
+};
+use sampan_manifests::doc::Doc;
 use serde::Deserialize;
-use serde_json::Value;
 
 pub const INGRESSES: &str = sampan_api::ingress_references::INGRESSES;
 pub const POLICIES: &str = "networkpolicies.networking.k8s.io";
@@ -33,7 +36,8 @@ pub fn described<'a>(
     detail: impl Fn(&'a Doc) -> Option<String>,
 ) -> Vec<Finding> {
     let finding = |object: &'a Doc| {
-        let (detail, key) = (detail(object)?, object.key());
+        let detail = detail(object)?;
+        let key = object.key();
         Some(Finding { key, detail })
     };
     objects.filter_map(finding).collect()
@@ -59,28 +63,23 @@ pub fn joined<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Option<Strin
 }
 
 /// Returns whether a label selector matches an object. One that is absent or cannot be read matches all.
-pub fn selects(selector: &Value, object: &Doc) -> bool {
-    let labels = object.at("/metadata/labels");
-    let selector = Selector::deserialize(selector).ok();
-    selector.is_none_or(|selector| selector.matches(|key| labels[key].as_str()))
-}
-
-/// Returns the texts in a list of an object.
-pub fn texts<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    list(value, pointer).iter().filter_map(Value::as_str)
+pub fn selects(selector: LabelSelector<'_>, object: &Doc) -> bool {
+    let labels = metadata_of(&object.value).labels();
+    let selector = Selector::deserialize(selector.json()).ok();
+    selector.is_none_or(|selector| selector.matches(|key| labels.get(key)))
 }
 
 pub fn unfinished_pods(inventory: &Inventory) -> impl Iterator<Item = &Doc> {
     let pods = inventory.all("pods");
-    pods.filter(|pod| !sampan_api::pod_model::is_finished(pod.text("/status/phase")))
+    pods.filter(|pod| !sampan_api::pod_model::is_finished(Pod::new(&pod.value).status().phase()))
 }
 
 /// Returns the feature level of a node's agent; `None` if no agent has registered the node.
 pub fn agent_level(node: &Doc) -> Option<u32> {
-    level_of_runtime(node.text("/status/nodeInfo/containerRuntimeVersion"))
+    level_of_runtime(Node::new(&node.value).status().node_info().container_runtime_version())
 }
 
 /// Returns whether a NetworkPolicy applies to a pod.
 pub fn selects_pod(policy: &Doc, pod: &Doc) -> bool {
-    policy.namespace() == pod.namespace() && selects(policy.at("/spec/podSelector"), pod)
+    policy.namespace() == pod.namespace() && selects(NetworkPolicy::new(&policy.value).spec().pod_selector(), pod)
 }

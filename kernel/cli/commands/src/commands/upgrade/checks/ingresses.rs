@@ -1,15 +1,20 @@
 //! Changes for Ingresses.
-use super::check::{Check, Finding, INGRESSES, described, joined, texts, those};
-use crate::commands::upgrade::inventory::{CERTIFICATES, Inventory};
+use super::check::{Check, Finding, INGRESSES, described, joined, those};
+use crate::{
+    any_object::{metadata_of, to_text_map},
+    commands::upgrade::inventory::{CERTIFICATES, Inventory},
+};
 use network_annotations::{
     Meaning,
     hosts::{Claims, Hosts, annotations_that_keep_sharing, wildcard_of},
     ingress::{CLASS, class_name, meaning, needs_https},
     nginx::config_map,
 };
-use sampan_api::Key;
-use sampan_manifests::doc::{Doc, list, text, text_map};
-use serde_json::Value;
+use sampan_api::{
+    Key,
+    views::{ConfigMap, HTTPIngressPath, Ingress, IngressClass, IngressRule, IngressSpec, IngressTLS},
+};
+use sampan_manifests::doc::Doc;
 use std::collections::BTreeSet;
 
 pub const CHECKS: &[Check] = &[
@@ -63,7 +68,7 @@ pub const CHECKS: &[Check] = &[
         find: |all| {
             let is_decided = |ingress: &Doc| has(ingress, "ingress.sampan.dev/strict-transport-security");
             those(all.all(INGRESSES), |ingress| {
-                !list(&ingress.value, "/spec/tls").is_empty() && !is_decided(ingress)
+                !spec(ingress).tls().is_empty() && !is_decided(ingress)
             })
         },
     },
@@ -85,28 +90,34 @@ pub const CHECKS: &[Check] = &[
 ];
 
 fn has(ingress: &Doc, annotation: &str) -> bool {
-    !ingress.value["metadata"]["annotations"][annotation].is_null()
+    metadata_of(&ingress.value).annotations().contains_key(annotation)
 }
 
-fn rules(ingress: &Doc) -> impl Iterator<Item = &Value> {
-    list(&ingress.value, "/spec/rules").iter()
+fn spec(ingress: &Doc) -> IngressSpec<'_> {
+    Ingress::new(&ingress.value).spec()
+}
+
+fn rules(ingress: &Doc) -> impl Iterator<Item = IngressRule<'_>> {
+    spec(ingress).rules().iter()
 }
 
 fn hosts(ingress: &Doc) -> impl Iterator<Item = &str> {
-    rules(ingress).filter_map(|rule| rule["host"].as_str())
+    rules(ingress)
+        .filter(|rule| rule.has(IngressRule::HOST))
+        .map(IngressRule::host)
 }
 
 fn has_default(ingress: &Doc) -> bool {
-    ingress.at("/spec/defaultBackend").is_object()
+    spec(ingress).default_backend().is_set()
 }
 
 /// Returns the hosts that have paths without a rule.
 fn incomplete_hosts(inventory: &Inventory) -> BTreeSet<&str> {
-    let takes_all = |path: &Value| matches!(text(path, "/path"), "" | "/") && path["pathType"] != "Exact";
+    let takes_all = |path: HTTPIngressPath<'_>| matches!(path.path(), "" | "/") && path.path_type() != Some("Exact");
     let mut complete = BTreeSet::new();
     for ingress in inventory.all(INGRESSES) {
-        let is_complete = |rule: &&Value| has_default(ingress) || list(rule, "/http/paths").iter().any(takes_all);
-        complete.extend(rules(ingress).filter(is_complete).map(|rule| text(rule, "/host")));
+        let is_complete = |rule: &IngressRule<'_>| has_default(ingress) || rule.http().paths().iter().any(takes_all);
+        complete.extend(rules(ingress).filter(is_complete).map(IngressRule::host));
     }
 
     let all = inventory.all(INGRESSES).flat_map(hosts);
@@ -115,7 +126,7 @@ fn incomplete_hosts(inventory: &Inventory) -> BTreeSet<&str> {
 
 fn default_backends(inventory: &Inventory) -> Vec<Finding> {
     let falling = incomplete_hosts(inventory);
-    let is_for_all = |ingress: &&Doc| has_default(ingress) || rules(ingress).any(|rule| text(rule, "/host").is_empty());
+    let is_for_all = |ingress: &&Doc| has_default(ingress) || rules(ingress).any(|rule| rule.host().is_empty());
     described(inventory.all(INGRESSES).filter(is_for_all), |_| joined(&falling))
 }
 
@@ -130,7 +141,8 @@ fn foreign_wildcards(inventory: &Inventory) -> Vec<Finding> {
         one.shared_with.extend(items.map(str::to_owned));
     }
 
-    let (owners, incomplete) = (Hosts::from_iter(claims), incomplete_hosts(inventory));
+    let owners = Hosts::from_iter(claims);
+    let incomplete = incomplete_hosts(inventory);
     let loses_wildcard = |host: &&str| {
         let has_wildcard = wildcard_of(host).is_some_and(|wildcard| owners.owner(&wildcard).is_some());
         incomplete.contains(host) && has_wildcard && !owners.falls_to_wildcard(host)
@@ -183,30 +195,27 @@ fn patterns_beside_restrictions(inventory: &Inventory) -> Vec<Finding> {
 
 fn inherited_restrictions(inventory: &Inventory) -> Vec<Finding> {
     let is_of_controller =
-        |map: &&Doc| config_map::is_of_controller(map.name(), &text_map(&map.value, "/metadata/labels"));
+        |map: &&Doc| config_map::is_of_controller(map.name(), &to_text_map(metadata_of(&map.value).labels()));
     let maps = Vec::from_iter(inventory.all("configmaps").filter(is_of_controller));
     let is_taken_over = |ingress: &&Doc| {
-        let annotated = ingress.value["metadata"]["annotations"][CLASS].as_str();
-        let name = class_name(ingress.at("/spec"), annotated);
+        let annotated = metadata_of(&ingress.value).annotations().get(CLASS);
+        let name = class_name(spec(ingress).json(), annotated);
         let mut classes = inventory.all("ingressclasses.networking.k8s.io");
-        classes
-            .any(|class| name == Some(class.name()) && config_map::is_replacing_class(class.name(), class.at("/spec")))
+        classes.any(|class| {
+            name == Some(class.name()) && config_map::is_replacing_class(class.name(), &class.value[IngressClass::SPEC])
+        })
     };
 
     described(inventory.all(INGRESSES).filter(is_taken_over), |ingress| {
-        let own = text_map(&ingress.value, "/metadata/annotations");
-        joined(
-            maps.iter()
-                .flat_map(|map| config_map::missing_annotations(map.at("/data"), &own).into_keys()),
-        )
+        let own = to_text_map(metadata_of(&ingress.value).annotations());
+        let settings = maps.iter().map(|map| ConfigMap::new(&map.value).data().json());
+        joined(settings.flat_map(|data| config_map::missing_annotations(data, &own).into_keys()))
     })
 }
 
 fn redirected_hosts(inventory: &Inventory) -> Vec<Finding> {
-    let entries = inventory
-        .all(INGRESSES)
-        .flat_map(|ingress| list(&ingress.value, "/spec/tls"));
-    let named = BTreeSet::from_iter(entries.flat_map(|entry| texts(entry, "/hosts")));
+    let entries = inventory.all(INGRESSES).flat_map(|ingress| spec(ingress).tls());
+    let named = BTreeSet::from_iter(entries.flat_map(IngressTLS::hosts));
     let is_decided = |ingress: &Doc| {
         network_annotations::of(&ingress.value)
             .any(|(key, value)| key.ends_with("/ssl-redirect") || needs_https(key, value))
@@ -215,18 +224,20 @@ fn redirected_hosts(inventory: &Inventory) -> Vec<Finding> {
     described(
         inventory.all(INGRESSES).filter(|ingress| !is_decided(ingress)),
         |ingress| {
-            let covers = |entry: &Value, host: &str| {
+            let covers = |entry: IngressTLS<'_>, host: &str| {
                 let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
-                list(entry, "/hosts").is_empty() || texts(entry, "/hosts").any(|one| Some(one) == wildcard.as_deref())
+                entry.hosts().is_empty() || wildcard.is_some_and(|wildcard| entry.hosts().contains(&wildcard))
             };
-            let own = list(&ingress.value, "/spec/tls");
+            let own = spec(ingress).tls();
             joined(hosts(ingress).filter(|host| named.contains(host) || own.iter().any(|entry| covers(entry, host))))
         },
     )
 }
 
 fn unverified_login(ingress: &Doc) -> Option<String> {
-    let url = ingress.value["metadata"]["annotations"]["nginx.ingress.kubernetes.io/auth-url"].as_str()?;
+    let url = metadata_of(&ingress.value)
+        .annotations()
+        .get("nginx.ingress.kubernetes.io/auth-url")?;
     // Only the host is shown, since the rest may have credentials.
     let authority = url.trim().strip_prefix("https://")?.split(['/', '?']).next()?;
     let host = authority.rsplit('@').next()?;

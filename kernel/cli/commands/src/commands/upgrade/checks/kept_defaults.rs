@@ -2,8 +2,8 @@
 use super::check::{Check, Finding, INGRESSES, cluster, those, unfinished_pods};
 use crate::commands::upgrade::inventory::Inventory;
 use network_annotations::ingress::{self, NGINX_SSL_REDIRECT};
-use sampan_manifests::doc::{Doc, list, number};
-use serde_json::Value;
+use sampan_api::views::{ClusterRole, Container, EmptyDirVolumeSource, Ingress, Node, Pod, PolicyRule, Volume};
+use sampan_manifests::doc::Doc;
 
 pub const CHECKS: &[Check] = &[
     Check {
@@ -91,7 +91,7 @@ pub const CHECKS: &[Check] = &[
         change: "Containers that start will use no swap.",
         step: "Set --swap-behavior LimitedSwap on the nodes whose pods need swap.",
         find: |all| {
-            let has_swap = |node: &Doc| number(&node.value, "/status/nodeInfo/swap/capacity") > 0;
+            let has_swap = |node: &Doc| Node::new(&node.value).status().node_info().swap().capacity() > Some(0);
             if_kept(all, "swap", those(all.all("nodes"), has_swap))
         },
     },
@@ -121,34 +121,35 @@ fn if_kept(inventory: &Inventory, default: &str, findings: Vec<Finding>) -> Vec<
 }
 
 fn grants_node_proxy(role: &Doc) -> bool {
-    let mut resources = list(&role.value, "/rules")
-        .iter()
-        .flat_map(|rule| list(rule, "/resources"));
+    let rules = ClusterRole::new(&role.value).rules();
+    let mut resources = rules.iter().flat_map(PolicyRule::resources);
     resources.any(|resource| resource == "nodes/proxy" || resource == "*/proxy")
 }
 
 fn redirects_without_tls(ingress: &Doc) -> bool {
-    let value = ingress.value["metadata"]["annotations"][NGINX_SSL_REDIRECT].as_str();
-    value.is_some_and(|value| ingress::redirects_without_tls(value, &ingress.value["spec"]))
+    let view = Ingress::new(&ingress.value);
+    let value = view.metadata().annotations().get(NGINX_SSL_REDIRECT);
+    value.is_some_and(|value| ingress::redirects_without_tls(value, view.spec().json()))
 }
 
 fn is_on_loopback(pod: &Doc) -> bool {
-    pod.at("/spec/hostNetwork") == true && pod.text("/status/podIP") == "127.0.0.1"
+    let pod = Pod::new(&pod.value);
+    pod.spec().host_network() && pod.status().pod_ip() == "127.0.0.1"
 }
 
 fn requests_fewer_devices(pod: &Doc) -> bool {
-    let differs = |container: &Value| {
-        let mut requests = sampan_manifests::doc::entries(container, "/resources/requests");
-        requests.any(|(name, amount)| name.contains('/') && container["resources"]["limits"][name] != *amount)
+    let differs = |container: Container<'_>| {
+        let limits = container.resources().limits();
+        let mut requests = container.resources().requests().iter();
+        requests.any(|(name, amount)| name.contains('/') && limits.json()[name] != *amount)
     };
-    let lists = ["/spec/containers", "/spec/initContainers"];
-    lists
-        .iter()
-        .any(|containers| list(&pod.value, containers).iter().any(differs))
+    let spec = Pod::new(&pod.value).spec();
+    spec.containers().iter().chain(spec.init_containers()).any(differs)
 }
 
 fn limits_local_storage(pod: &Doc) -> bool {
-    let any_has = |items, field| list(&pod.value, items).iter().any(|one| one.pointer(field).is_some());
-    any_has("/spec/containers", "/resources/limits/ephemeral-storage")
-        || any_has("/spec/volumes", "/emptyDir/sizeLimit")
+    let has_limit = |container: Container<'_>| container.resources().limits().contains_key("ephemeral-storage");
+    let has_size = |volume: Volume<'_>| volume.empty_dir().has(EmptyDirVolumeSource::SIZE_LIMIT);
+    let spec = Pod::new(&pod.value).spec();
+    spec.containers().iter().any(has_limit) || spec.volumes().iter().any(has_size)
 }

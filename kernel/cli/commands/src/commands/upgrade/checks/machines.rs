@@ -1,8 +1,15 @@
 //! Changes for servers and nodes: their versions, flags and snapshots.
 use super::check::{Check, Finding, agent_level, described, joined, those, unfinished_pods};
-use crate::commands::upgrade::inventory::{Inventory, MEMBERS};
-use sampan_api::{plugin, rpc, version::OLDEST_PEER_LEVEL};
-use sampan_manifests::doc::{Doc, number};
+use crate::{
+    any_object::metadata_of,
+    commands::upgrade::inventory::{Inventory, MEMBERS},
+};
+use sampan_api::{
+    plugin, rpc,
+    version::OLDEST_PEER_LEVEL,
+    views::{Member, Pod},
+};
+use sampan_manifests::doc::Doc;
 
 pub const CHECKS: &[Check] = &[
     Check {
@@ -11,7 +18,8 @@ pub const CHECKS: &[Check] = &[
         change: "Upgraded servers will accept no write while a server is older than 0.5.",
         step: "Upgrade these servers to 0.5 first, or stop all servers for the upgrade.",
         find: |all| {
-            let is_old = |member: &Doc| number(&member.value, "/status/level") < OLDEST_PEER_LEVEL.into();
+            let level = |member: &Doc| Member::new(&member.value).status().level().unwrap_or(0);
+            let is_old = |member: &Doc| level(member) < OLDEST_PEER_LEVEL.into();
             those(all.all(MEMBERS), is_old)
         },
     },
@@ -90,13 +98,14 @@ fn old_pods(inventory: &Inventory) -> Vec<Finding> {
     let marker = inventory
         .all(plugin::RESOURCE)
         .find(|plugin| plugin.name() == "csr-expiry");
-    let upgraded = marker.map(|plugin| plugin.text("/metadata/creationTimestamp"));
+    let upgraded = marker.and_then(|plugin| metadata_of(&plugin.value).creation_timestamp());
     let mut clusters = inventory.all("clusters.sampan.dev");
+    // Only the last release has this field, so the schema lacks it.
     let is_from_earlier = clusters.any(|cluster| matches!(cluster.text("/status/defaultsVersion"), "0.3" | "0.4"));
 
     // Times in RFC 3339 and UTC compare as texts.
     let is_old = |pod: &Doc| {
-        let started = pod.at("/status/startTime").as_str();
+        let started = Pod::new(&pod.value).status().start_time();
         is_from_earlier
             && started
                 .zip(upgraded)

@@ -1,11 +1,16 @@
 //! Changes for Services, NetworkPolicies and DNS.
-use super::check::{Check, Finding, POLICIES, described, joined, selects_pod, texts, those, unfinished_pods};
+use super::check::{Check, Finding, POLICIES, described, joined, selects_pod, those, unfinished_pods};
 use crate::commands::upgrade::inventory::Inventory;
 use network_annotations::service::SOURCE_RANGES;
-use sampan_api::service_account::NODE_ANNOTATION;
+use sampan_api::{
+    service_account::NODE_ANNOTATION,
+    views::{
+        ConfigMap, Container, ContainerPort, EndpointSlice, IntOrString, NetworkPolicy, NetworkPolicyEgressRule, Node,
+        Pod, Service, ServicePort, ServiceSpec,
+    },
+};
 use sampan_corefile::Translation;
-use sampan_manifests::doc::{Doc, list, plain};
-use serde_json::Value;
+use sampan_manifests::doc::Doc;
 
 pub const CHECKS: &[Check] = &[
     Check {
@@ -29,7 +34,7 @@ pub const CHECKS: &[Check] = &[
         step: "Check them, and add sampan.dev/allowed-external-ips to the manifests of their namespaces.",
         find: |all| {
             described(all.all("services"), |service| {
-                joined(texts(&service.value, "/spec/externalIPs"))
+                joined(Service::new(&service.value).spec().external_ips())
             })
         },
     },
@@ -56,7 +61,11 @@ pub const CHECKS: &[Check] = &[
             let is_of_coredns = |map: &Doc| {
                 map.namespace() == sampan_corefile::NAMESPACE && sampan_corefile::CONFIG_MAPS.contains(&map.name())
             };
-            let applies = |map: &Doc| !Translation::of(map.at("/data")).data().is_empty();
+            let applies = |map: &Doc| {
+                !Translation::of(ConfigMap::new(&map.value).data().json())
+                    .data()
+                    .is_empty()
+            };
             those(all.all("configmaps"), |map| is_of_coredns(map) && applies(map))
         },
     },
@@ -71,38 +80,34 @@ pub const CHECKS: &[Check] = &[
 
 /// Returns the ports of a Service or a pod that clients outside the cluster reach.
 fn outside_ports(object: &Doc) -> Option<String> {
-    let is_balancer = object.text("/spec/type") == "LoadBalancer";
-    let of_service = list(&object.value, "/spec/ports").iter();
-    let of_service = of_service.flat_map(|port| [Some(&port["nodePort"]), is_balancer.then(|| &port["port"])]);
+    let service = Service::new(&object.value).spec();
+    let is_balancer = service.type_() == ServiceSpec::TYPE_LOAD_BALANCER;
+    let node_ports = service.ports().iter().map(ServicePort::node_port);
+    let balanced = service.ports().iter().filter(|_| is_balancer).map(ServicePort::port);
 
-    let containers = list(&object.value, "/spec/containers")
-        .iter()
-        .filter(|_| object.at("/spec/hostNetwork") != true);
-    let of_pod = containers
-        .flat_map(|container| list(container, "/ports"))
-        .map(|port| &port["hostPort"]);
-    joined(
-        of_service
-            .flatten()
-            .chain(of_pod)
-            .filter(|port| port.as_u64() > Some(0))
-            .map(plain),
-    )
+    let pod = Pod::new(&object.value).spec();
+    let containers = pod.containers().iter().filter(|_| !pod.host_network());
+    let host_ports = containers.flat_map(Container::ports).map(ContainerPort::host_port);
+
+    let all = node_ports.chain(balanced).chain(host_ports);
+    joined(all.filter(|port| *port > 0).map(|port| port.to_string()))
 }
 
 fn source_ranges(service: &Doc) -> Option<String> {
-    let annotated = service.value["metadata"]["annotations"][SOURCE_RANGES].as_str();
-    let ranges = texts(&service.value, "/spec/loadBalancerSourceRanges").chain(annotated);
-    joined(ranges.filter(|_| service.text("/spec/type") == "LoadBalancer"))
+    let service = Service::new(&service.value);
+    let annotated = service.metadata().annotations().get(SOURCE_RANGES);
+    let ranges = service.spec().load_balancer_source_ranges().iter().chain(annotated);
+    joined(ranges.filter(|_| service.spec().type_() == ServiceSpec::TYPE_LOAD_BALANCER))
 }
 
 fn unenforced_pods(inventory: &Inventory) -> Vec<Finding> {
     // Of the nodes with an agent, only those without root have no range.
     let is_rootless = |node: &&Doc| {
-        node.value["metadata"]["annotations"][NODE_ANNOTATION].is_string() && node.text("/spec/podCIDR").is_empty()
+        let node = Node::new(&node.value);
+        node.metadata().annotations().contains_key(NODE_ANNOTATION) && node.spec().pod_cidr().is_empty()
     };
     let nodes = Vec::from_iter(inventory.all("nodes").filter(is_rootless).map(Doc::name));
-    let pods = unfinished_pods(inventory).filter(|pod| nodes.contains(&pod.text("/spec/nodeName")));
+    let pods = unfinished_pods(inventory).filter(|pod| nodes.contains(&Pod::new(&pod.value).spec().node_name()));
 
     described(pods, |pod| {
         joined(
@@ -115,19 +120,21 @@ fn unenforced_pods(inventory: &Inventory) -> Vec<Finding> {
 }
 
 fn named_egress_ports(policy: &Doc) -> Option<String> {
-    let has_block = |rule: &&Value| list(rule, "/to").iter().any(|peer| peer["ipBlock"].is_object());
-    let rules = list(&policy.value, "/spec/egress").iter().filter(has_block);
-    joined(
-        rules
-            .flat_map(|rule| list(rule, "/ports"))
-            .filter_map(|port| port["port"].as_str()),
-    )
+    let rules = NetworkPolicy::new(&policy.value).spec().egress().iter();
+    let with_block = rules.filter(|rule| rule.to().iter().any(|peer| peer.ip_block().is_set()));
+    let ports = with_block.flat_map(NetworkPolicyEgressRule::ports);
+    joined(ports.filter_map(|port| match port.port()? {
+        IntOrString::String(name) => Some(name),
+        IntOrString::Int(_) => None,
+    }))
 }
 
 fn is_headless_on_loopback(slice: &Doc) -> bool {
-    let is_headless = !slice.value["metadata"]["labels"]["service.kubernetes.io/headless"].is_null();
-    let mut addresses = list(&slice.value, "/endpoints")
-        .iter()
-        .flat_map(|one| texts(one, "/addresses"));
-    is_headless && addresses.any(|address| address == "127.0.0.1")
+    let slice = EndpointSlice::new(&slice.value);
+    let is_headless = slice.metadata().labels().contains_key("service.kubernetes.io/headless");
+    is_headless
+        && slice
+            .endpoints()
+            .iter()
+            .any(|one| one.addresses().contains("127.0.0.1"))
 }

@@ -1,9 +1,10 @@
 //! Changes for the plugins of users.
-use super::check::{Check, Finding, described, joined, texts, those};
+use super::check::{Check, Finding, described, joined, those};
 use crate::commands::upgrade::inventory::{Inventory, is_builtin};
 use sampan_api::{
     Object,
     plugin::{RESOURCE, node_reads},
+    views::{Plugin, PluginSpec},
 };
 use sampan_manifests::doc::Doc;
 
@@ -50,7 +51,7 @@ pub const CHECKS: &[Check] = &[
         step: "If this plugin is a copy of that one, run `sampan plugin activate endpoints`.",
         find: |all| {
             those(plugins(all), |plugin| {
-                is_active(plugin) && plugin.text("/spec/slot") == "endpoints"
+                is_active(plugin) && spec(plugin).slot() == "endpoints"
             })
         },
     },
@@ -60,9 +61,9 @@ pub const CHECKS: &[Check] = &[
         change: "An admission plugin that cannot be loaded will refuse writes. These have failed, and may have checked none since.",
         step: "Mend and activate them, and check the stored objects with `sampan plugin audit`.",
         find: |all| {
-            let has_failed = |plugin: &Doc| plugin.text("/status/phase") == "Failed";
+            let has_failed = |plugin: &Doc| Plugin::new(&plugin.value).status().phase() == "Failed";
             those(all.all(RESOURCE), |plugin| {
-                plugin.text("/spec/world") == "admission" && has_failed(plugin)
+                spec(plugin).world() == "admission" && has_failed(plugin)
             })
         },
     },
@@ -86,8 +87,12 @@ fn plugins(inventory: &Inventory) -> impl Iterator<Item = &Doc> {
     inventory.all(RESOURCE).filter(|plugin| !is_builtin(plugin))
 }
 
+fn spec(plugin: &Doc) -> PluginSpec<'_> {
+    Plugin::new(&plugin.value).spec()
+}
+
 fn is_active(plugin: &Doc) -> bool {
-    plugin.text("/spec/mode") == "Active" && plugin.at("/spec/rolledBack") != true
+    spec(plugin).mode() == "Active" && spec(plugin).rolled_back() != Some(true)
 }
 
 fn exports(inventory: &Inventory, plugin: &Doc, interface: &str) -> bool {
@@ -101,10 +106,10 @@ fn lost_reads(plugin: &Doc) -> Option<String> {
 }
 
 fn wildcard_grants(inventory: &Inventory) -> Vec<Finding> {
-    let controllers = plugins(inventory).filter(|plugin| plugin.text("/spec/world") == "controller");
+    let controllers = plugins(inventory).filter(|plugin| spec(plugin).world() == "controller");
     described(controllers, |plugin| {
-        let mut grants = texts(&plugin.value, "/spec/grants").peekable();
-        let without_any = grants.peek().is_none().then_some("read:*, write:*");
-        joined(grants.filter(|grant| grant.ends_with(":*")).chain(without_any))
+        let grants = spec(plugin).grants();
+        let without_any = grants.is_empty().then_some("read:*, write:*");
+        joined(grants.iter().filter(|grant| grant.ends_with(":*")).chain(without_any))
     })
 }

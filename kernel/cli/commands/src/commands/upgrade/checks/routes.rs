@@ -1,11 +1,19 @@
 //! Changes for the objects of the Gateway API, and for the backends of routes and Ingresses.
-use super::check::{
-    Check, Finding, INGRESSES, POLICIES, described, joined, selects_pod, texts, those, unfinished_pods,
+use super::check::{Check, Finding, INGRESSES, POLICIES, described, joined, selects_pod, those, unfinished_pods};
+use crate::{
+    any_object::{SPEC, metadata_of},
+    commands::upgrade::inventory::Inventory,
+    object_names::short,
 };
-use crate::{commands::upgrade::inventory::Inventory, object_names::short};
 use network_annotations::{Meaning, backends, ingress};
-use sampan_api::ingress_references::is_of_gateway_api;
-use sampan_manifests::doc::{Doc, entries, list, text};
+use sampan_api::{
+    ingress_references::is_of_gateway_api,
+    views::{
+        Condition, Endpoint, EndpointSlice, Ingress, LabelSelector, List, NetworkPolicy, NetworkPolicyPeer,
+        NetworkPolicySpec, Node, Pod, Service,
+    },
+};
+use sampan_manifests::doc::{Doc, list, text};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +37,7 @@ pub const CHECKS: &[Check] = &[
             let is_unsupported = |parent: &Value| {
                 list(parent, "/conditions")
                     .iter()
-                    .any(|one| one["reason"] == "UnsupportedProtocol")
+                    .any(|one| Condition::new(one).reason() == "UnsupportedProtocol")
             };
             those(of_gateway_api(all), |route| {
                 list(&route.value, "/status/parents").iter().any(is_unsupported)
@@ -66,7 +74,8 @@ pub const CHECKS: &[Check] = &[
         find: |all| {
             let has_proxy = !backends(all).is_empty();
             those(all.all(POLICIES), |policy| {
-                has_proxy && is_of_type(policy, "Egress") && !admits_proxy(policy, "/spec/egress", "/to")
+                let mut rules = policy_spec(policy).egress().iter();
+                has_proxy && is_of_type(policy, "Egress") && !rules.any(|rule| admit_proxy(rule.to()))
             })
         },
     },
@@ -113,7 +122,7 @@ fn services<'a>(inventory: &'a Inventory, named: &BTreeSet<(&'a str, &'a str)>) 
 fn backends(inventory: &Inventory) -> Vec<&Doc> {
     let mut named = BTreeSet::from_iter(of_gateway_api(inventory).flat_map(backend_refs));
     for ingress in inventory.all(INGRESSES) {
-        let names = backends::services(ingress.at("/spec"));
+        let names = backends::services(&ingress.value[Ingress::SPEC]);
         named.extend(names.into_iter().map(|name| (ingress.namespace(), name)));
     }
     services(inventory, &named)
@@ -130,7 +139,7 @@ fn refused_names(inventory: &Inventory) -> Vec<Finding> {
         let all = inventory.all("referencegrants.gateway.networking.k8s.io");
         Vec::from_iter(
             all.filter(|one| one.namespace() == namespace)
-                .map(|one| one.at("/spec").clone()),
+                .map(|one| one.value[SPEC].clone()),
         )
     };
 
@@ -148,56 +157,58 @@ fn refused_names(inventory: &Inventory) -> Vec<Finding> {
 
 /// Returns the backends with such addresses, also if a Service there consents already.
 fn foreign_addresses(inventory: &Inventory) -> Vec<Finding> {
-    let pods = unfinished_pods(inventory).filter(|pod| pod.at("/spec/hostNetwork") != true);
-    let mut owners = BTreeMap::from_iter(pods.map(|pod| (pod.text("/status/podIP"), pod)));
-    owners.extend(
-        inventory
-            .all("services")
-            .map(|service| (service.text("/spec/clusterIP"), service)),
-    );
+    let pods = unfinished_pods(inventory).filter(|pod| !Pod::new(&pod.value).spec().host_network());
+    let mut owners = BTreeMap::from_iter(pods.map(|pod| (Pod::new(&pod.value).status().pod_ip(), pod)));
+    for service in inventory.all("services") {
+        owners.insert(Service::new(&service.value).spec().cluster_ip(), service);
+    }
     for node in inventory.all("nodes") {
-        owners.extend(
-            list(&node.value, "/status/addresses")
-                .iter()
-                .map(|one| (text(one, "/address"), node)),
-        );
+        let addresses = Node::new(&node.value).status().addresses();
+        owners.extend(addresses.iter().map(|one| (one.address(), node)));
     }
 
-    let label = |slice: &Doc, key: &str| slice.value["metadata"]["labels"][key].as_str().map(str::to_owned);
-    let is_written =
-        |slice: &&Doc| !backends::is_of_cluster(label(slice, "endpointslice.kubernetes.io/managed-by").as_deref());
+    let is_written = |slice: &&Doc| {
+        let manager = metadata_of(&slice.value)
+            .labels()
+            .get("endpointslice.kubernetes.io/managed-by");
+        !backends::is_of_cluster(manager)
+    };
     let written = Vec::from_iter(inventory.all("endpointslices.discovery.k8s.io").filter(is_written));
 
     described(backends(inventory).into_iter(), |service| {
         let is_own = |slice: &&&Doc| {
             slice.namespace() == service.namespace()
-                && label(slice, "kubernetes.io/service-name").as_deref() == Some(service.name())
+                && metadata_of(&slice.value).labels().get("kubernetes.io/service-name") == Some(service.name())
         };
         let endpoints = written
             .iter()
             .filter(is_own)
-            .flat_map(|slice| list(&slice.value, "/endpoints"));
+            .flat_map(|slice| EndpointSlice::new(&slice.value).endpoints());
         let reached = endpoints
-            .flat_map(|one| texts(one, "/addresses"))
+            .flat_map(Endpoint::addresses)
             .filter_map(|address| owners.get(address));
         let foreign = reached.filter(|owner| owner.namespace() != service.namespace());
         joined(foreign.map(|owner| short(&(&owner.key()).into(), "")))
     })
 }
 
-fn is_of_type(policy: &Doc, wanted: &str) -> bool {
-    texts(&policy.value, "/spec/policyTypes").any(|one| one == wanted)
+fn policy_spec(policy: &Doc) -> NetworkPolicySpec<'_> {
+    NetworkPolicy::new(&policy.value).spec()
 }
 
-/// Returns whether a rule is for all peers, for all namespaces or for that of ingress-nginx.
-fn admits_proxy(policy: &Doc, rules: &str, peers: &str) -> bool {
-    let is_proxy = |peer: &Value| {
-        let selector = &peer["namespaceSelector"];
-        let is_for_all = entries(selector, "").next().is_none() && entries(peer, "/podSelector").next().is_none();
-        selector.is_object() && (is_for_all || selector.to_string().contains("\"ingress-nginx\""))
+fn is_of_type(policy: &Doc, wanted: &str) -> bool {
+    policy_spec(policy).policy_types().contains(wanted)
+}
+
+/// Returns whether the peers of a rule are all, those of all namespaces or those of ingress-nginx.
+fn admit_proxy(peers: List<'_, NetworkPolicyPeer<'_>>) -> bool {
+    let is_empty = |selector: LabelSelector<'_>| selector.json().as_object().is_none_or(serde_json::Map::is_empty);
+    let is_proxy = |peer: NetworkPolicyPeer<'_>| {
+        let selector = peer.namespace_selector();
+        let is_for_all = is_empty(selector) && is_empty(peer.pod_selector());
+        selector.is_set() && (is_for_all || selector.json().to_string().contains("\"ingress-nginx\""))
     };
-    let mut rules = list(&policy.value, rules).iter().map(|rule| list(rule, peers));
-    rules.any(|peers| peers.is_empty() || peers.iter().any(is_proxy))
+    peers.is_empty() || peers.iter().any(is_proxy)
 }
 
 /// Returns the backends with pods that no policy opens to the proxy, each with the policies that select those pods.
@@ -205,20 +216,16 @@ fn isolated_backends(inventory: &Inventory) -> Vec<Finding> {
     let policies = Vec::from_iter(inventory.all(POLICIES).filter(|policy| is_of_type(policy, "Ingress")));
     let closing = |pod: &Doc| {
         let selecting = Vec::from_iter(policies.iter().copied().filter(|policy| selects_pod(policy, pod)));
-        let is_open = selecting
-            .iter()
-            .any(|policy| admits_proxy(policy, "/spec/ingress", "/from"));
+        let mut rules = selecting.iter().flat_map(|policy| policy_spec(policy).ingress());
+        let is_open = rules.any(|rule| admit_proxy(rule.from()));
         if is_open { Vec::new() } else { selecting }
     };
 
     described(backends(inventory).into_iter(), |service| {
-        let selector = service
-            .at("/spec/selector")
-            .as_object()
-            .filter(|labels| !labels.is_empty())?;
+        let selector = Some(Service::new(&service.value).spec().selector()).filter(|labels| !labels.is_empty())?;
         let is_selected = |pod: &&Doc| {
-            let labels = pod.at("/metadata/labels");
-            pod.namespace() == service.namespace() && selector.iter().all(|(key, value)| labels[key] == *value)
+            let labels = metadata_of(&pod.value).labels();
+            pod.namespace() == service.namespace() && selector.iter().all(|(key, value)| labels.get(key) == Some(value))
         };
         let pods = unfinished_pods(inventory).filter(is_selected);
         joined(

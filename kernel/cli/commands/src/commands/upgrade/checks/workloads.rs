@@ -1,9 +1,12 @@
 //! Changes for the validation of objects, and for pods, their images and their claims.
 use super::check::{Check, Finding, described, joined, those, unfinished_pods};
-use crate::commands::upgrade::inventory::Inventory;
-use sampan_api::{Object, storage, wasm_annotations};
-use sampan_manifests::doc::{Doc, entries, list, text};
-use serde_json::Value;
+use crate::{any_object::metadata_of, commands::upgrade::inventory::Inventory};
+use sampan_api::{
+    Object, storage,
+    views::{ConfigMap, Container, ContainerStatus, Map, Pod, SELinuxOptions, SecurityContext, StatefulSet},
+    wasm_annotations,
+};
+use sampan_manifests::doc::Doc;
 use std::collections::BTreeMap;
 
 pub const CHECKS: &[Check] = &[
@@ -34,8 +37,10 @@ pub const CHECKS: &[Check] = &[
         change: "A container with seLinuxOptions will not start on a node with SELinux, since it would get no label.",
         step: "If these nodes have SELinux, remove the field.",
         find: |all| {
+            let has_options =
+                |options: SELinuxOptions<'_>| options.json().as_object().is_some_and(|all| !all.is_empty());
             on_nodes(all, |pod| {
-                contexts(pod).any(|context| entries(context, "/seLinuxOptions").next().is_some())
+                contexts(pod).map(SecurityContext::se_linux_options).any(has_options)
             })
         },
     },
@@ -61,31 +66,29 @@ fn broken_rules(object: &Doc) -> Option<String> {
 }
 
 /// Returns the pods that meet a condition, each with its node.
-fn on_nodes(inventory: &Inventory, holds: fn(&Doc) -> bool) -> Vec<Finding> {
+fn on_nodes(inventory: &Inventory, holds: impl Fn(&Doc) -> bool) -> Vec<Finding> {
     described(unfinished_pods(inventory), |pod| {
-        holds(pod).then(|| pod.text("/spec/nodeName").to_owned())
+        holds(pod).then(|| Pod::new(&pod.value).spec().node_name().to_owned())
     })
 }
 
-/// Returns the security contexts of a pod and of its containers.
-fn contexts(pod: &Doc) -> impl Iterator<Item = &Value> {
-    let containers = ["/spec/initContainers", "/spec/containers"]
-        .into_iter()
-        .flat_map(|at| list(&pod.value, at));
-    containers
-        .chain([pod.at("/spec")])
-        .map(|owner| &owner["securityContext"])
+/// Returns the security contexts of a pod and of its containers, for the fields that both have.
+fn contexts(pod: &Doc) -> impl Iterator<Item = SecurityContext<'_>> {
+    let spec = Pod::new(&pod.value).spec();
+    let containers = spec.init_containers().iter().chain(spec.containers());
+    let of_pod = SecurityContext::new(spec.security_context().json());
+    containers.map(Container::security_context).chain([of_pod])
 }
 
 fn asks_for_apparmor(pod: &Doc) -> bool {
     let mut annotations = network_annotations::of(&pod.value);
-    contexts(pod).any(|context| context["appArmorProfile"]["type"] == "RuntimeDefault")
+    contexts(pod).any(|context| context.app_armor_profile().type_() == "RuntimeDefault")
         || annotations.any(|(key, value)| key.starts_with("container.apparmor.") && value == "runtime/default")
 }
 
 /// Only the image tells whether a pod is one of Wasm, so this finds those that say so.
 fn is_wasm_without_store(pod: &Doc) -> bool {
-    let class = pod.text("/spec/runtimeClassName");
+    let class = Pod::new(&pod.value).spec().runtime_class_name().unwrap_or_default();
     let has = |wanted: &dyn Fn(&str) -> bool| network_annotations::of(&pod.value).any(|(key, _)| wanted(key));
     let is_wasm =
         class.contains("wasm") || class.contains("spin") || has(&|key| key.starts_with(wasm_annotations::PREFIX));
@@ -100,8 +103,8 @@ fn claims_without_template(inventory: &Inventory) -> Vec<Finding> {
         (claim.namespace() == set.namespace() && ordinal.parse::<u32>().is_ok()).then(|| template.to_owned())
     };
     let has_template = |set: &Doc, name: &str| {
-        let mut templates = list(&set.value, "/spec/volumeClaimTemplates").iter();
-        templates.any(|template| text(template, "/metadata/name") == name)
+        let mut templates = StatefulSet::new(&set.value).spec().volume_claim_templates().iter();
+        templates.any(|template| template.metadata().name() == name)
     };
 
     described(inventory.all(storage::CLAIMS), |claim| {
@@ -118,22 +121,23 @@ fn claims_without_template(inventory: &Inventory) -> Vec<Finding> {
 
 fn different_images(inventory: &Inventory) -> Vec<Finding> {
     let is_record = |map: &&Doc| {
-        map.namespace() == "kube-system" && map.value["metadata"]["labels"]["sampan.dev/loaded-image"].is_string()
+        map.namespace() == "kube-system" && metadata_of(&map.value).labels().contains_key("sampan.dev/loaded-image")
     };
     let records = inventory.all("configmaps").filter(is_record);
-    let records = BTreeMap::from_iter(records.map(|map| (map.text("/data/image"), map.at("/data"))));
+    let records = records.map(|map| ConfigMap::new(&map.value).data());
+    let records = BTreeMap::from_iter(records.map(|data| (data.get("image").unwrap_or_default(), data)));
 
-    let differs = |status: &&Value| {
-        let id = text(status, "/imageID");
-        let is_other = |record: &&Value| {
-            ["/digest", "/manifest"]
-                .iter()
-                .all(|at| !id.ends_with(text(record, at)))
+    let differs = |status: &ContainerStatus<'_>| {
+        let id = status.image_id();
+        let is_other = |record: &Map<'_, &str>| {
+            let digests = ["digest", "manifest"].map(|key| record.get(key).unwrap_or_default());
+            digests.iter().all(|digest| !id.ends_with(digest))
         };
-        !id.is_empty() && records.get(text(status, "/image")).is_some_and(is_other)
+        !id.is_empty() && records.get(status.image()).is_some_and(is_other)
     };
     described(unfinished_pods(inventory), |pod| {
-        let differing = list(&pod.value, "/status/containerStatuses").iter().filter(differs);
-        joined(differing.map(|status| format!("{} on {}", text(status, "/image"), pod.text("/spec/nodeName"))))
+        let pod = Pod::new(&pod.value);
+        let differing = pod.status().container_statuses().iter().filter(differs);
+        joined(differing.map(|status| format!("{} on {}", status.image(), pod.spec().node_name())))
     })
 }

@@ -3,6 +3,7 @@ use super::{
     controller,
     repository::{RepositoryArgs, Source},
 };
+use crate::any_object::metadata_of;
 use anyhow::{Context, Result, bail, ensure};
 use backup_model::{CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, derived_name};
 use sampan_api::Key;
@@ -157,7 +158,8 @@ async fn schedule_of(claim: &str, wanted: Option<&str>, is_administrator: bool, 
         }
     };
     if let Some(other) = all.iter().find(|other| url_of(other) != url_of(latest)) {
-        let (used, other) = (latest.name(), other.name());
+        let used = latest.name();
+        let other = other.name();
         terminal::note(&format!(
             "{namespace}/{claim}: using the repository of the schedule {used}; `--of-schedule {other}` has another"
         ));
@@ -173,7 +175,10 @@ pub async fn check_namespace(name: &str, repository: &Value, session: &Session) 
             found?.with_context(|| format!("there is no namespace {name}: `sampan create namespace {name}` adds it"))?
         }
     };
-    let is_restricted = namespace.at("/metadata/labels")["pod-security.kubernetes.io/enforce"] == "restricted";
+    let level = metadata_of(&namespace.value)
+        .labels()
+        .get("pod-security.kubernetes.io/enforce");
+    let is_restricted = level == Some("restricted");
     ensure!(
         !is_restricted || repository.is_null() || repository["runAsUser"].is_number(),
         "the namespace {name} admits no pod that runs as root: name the owner of the files with --user"

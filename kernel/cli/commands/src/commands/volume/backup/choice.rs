@@ -43,7 +43,8 @@ pub fn check_latest(backups: &[Backup], remembered: &[Backup], restore: &str) ->
         && latest.timestamp() > left.timestamp()
         && !backups.iter().any(|one| one.id.starts_with(&latest.id))
     {
-        let (id, time) = (left.short_id(), left.time());
+        let id = left.short_id();
+        let time = left.time();
         bail!(
             "the latest backup, {} of {}, is gone from the bucket. For the one of {time}, run `{restore} --backup {id}`",
             latest.short_id(),
@@ -71,7 +72,8 @@ fn before_recent_loss(backups: &[Backup]) -> Option<(&Backup, &'static str)> {
 
 /// `flags` lead to the repository of `before`.
 fn question(before: &Backup, what: &str, restore: &str, flags: &str) -> anyhow::Error {
-    let (id, time) = (before.short_id(), before.time());
+    let id = before.short_id();
+    let time = before.time();
     anyhow!(
         "the claim {what} after its backup {id} of {time}. Choose one:\n  {restore} --backup {id}{flags}\n  {restore} --backup latest"
     )

@@ -1,5 +1,9 @@
 //! Installs the controller `volume-backup` with its kinds, and follows its work.
-use crate::{commands::delete::in_background, embedded_controller::EmbeddedController};
+use crate::{
+    any_object::{api_version_of, kind_of},
+    commands::delete::in_background,
+    embedded_controller::EmbeddedController,
+};
 use anyhow::{Context, Result};
 use indicatif::ProgressBar;
 use sampan_api::{Key, rpc::Selection};
@@ -86,7 +90,7 @@ pub async fn list(resource: &str, namespace: &str, session: &Session) -> Result<
 
 /// Makes an object the owner of a Secret, which then goes with it.
 pub async fn adopt_secret(owner: &Doc, secret: &Key, session: &Session) -> Result<()> {
-    let reference = json!({"apiVersion": owner.at("/apiVersion"), "kind": owner.at("/kind"), "name": owner.name(), "uid": owner.uid()});
+    let reference = json!({"apiVersion": api_version_of(&owner.value), "kind": kind_of(&owner.value), "name": owner.name(), "uid": owner.uid()});
     session
         .merge(secret, &json!({"metadata": {"ownerReferences": [reference]}}), 0)
         .await?;

@@ -4,7 +4,10 @@ use super::{
     controller::{self, Waiting},
     repository::{RepositoryArgs, Source},
 };
-use crate::commands::delete::in_background;
+use crate::{
+    any_object::{METADATA, SPEC},
+    commands::delete::in_background,
+};
 use anyhow::{Context, Result, bail};
 use backup_model::{
     REPOSITORIES, derived_name,
@@ -16,6 +19,7 @@ use clap::Args;
 use sampan_api::{
     Key,
     rpc::{LogsRequest, Selection},
+    views::{JobSpec, ObjectMeta},
 };
 use sampan_manifests::{
     doc::{Doc, text},
@@ -109,10 +113,8 @@ pub async fn print(args: &ListArgs, session: &Session) -> Result<()> {
             let mut table = Table::new(["BACKUP", "TIME", "AGE", "SCHEDULE", "FILES", "CLAIM UID"]);
             for backup in &backups {
                 let tag = |prefix| terminal::printable(tags::value(&backup.tags, prefix).unwrap_or("<none>"));
-                let (id, age) = (
-                    terminal::printable(backup.short_id()),
-                    Moment::now().since(&backup.time()),
-                );
+                let id = terminal::printable(backup.short_id());
+                let age = Moment::now().since(&backup.time());
                 table.row([
                     id,
                     backup.time(),
@@ -139,12 +141,10 @@ pub async fn backups(source: &Source, access: &Access, session: &Session) -> Res
         "{}-list",
         derived_name(&source.claim, &rand::random::<u64>().to_string())
     );
-    let (mut repository, mut secret) = (
-        json_view::read::<Repository>(&access.repository)?,
-        access.secret.clone(),
-    );
+    let mut repository = json_view::read::<Repository>(&access.repository)?;
+    let mut secret = access.secret.clone();
     if let Some(secret) = &mut secret {
-        secret["metadata"]["name"] = name.as_str().into();
+        secret[METADATA][ObjectMeta::NAME] = name.as_str().into();
         repository.secret_name.clone_from(&name);
     }
 
@@ -156,9 +156,9 @@ pub async fn backups(source: &Source, access: &Access, session: &Session) -> Res
     job::meet_quotas(&mut pod, quotas.iter().map(|quota| &quota.value));
     job::tolerate_taints(&mut pod);
     let mut manifest = job::once(&name, "list", pod);
-    manifest["metadata"]["namespace"] = access.home.as_str().into();
-    manifest["spec"]["activeDeadlineSeconds"] = JOB_SECONDS.into();
-    manifest["spec"]["ttlSecondsAfterFinished"] = JOB_SECONDS.into();
+    manifest[METADATA][ObjectMeta::NAMESPACE] = access.home.as_str().into();
+    manifest[SPEC][JobSpec::ACTIVE_DEADLINE_SECONDS] = JOB_SECONDS.into();
+    manifest[SPEC][JobSpec::TTL_SECONDS_AFTER_FINISHED] = JOB_SECONDS.into();
 
     let job = controller::create_with_secret(&manifest, secret.as_ref(), session).await?;
     let output = output(&job, session).await;
@@ -222,8 +222,10 @@ fn remembered(memory: &Memory) -> Vec<Backup> {
 
 /// Waits for the end of a Job, and returns its log.
 async fn output(job: &Doc, session: &Session) -> Result<String> {
-    let (mut waiting, began) = (Waiting::new("reading the repository"), Instant::now());
+    let mut waiting = Waiting::new("reading the repository");
+    let began = Instant::now();
     let of_job = Selection::within("pods", job.namespace()).with_labels(format!("job-name={}", job.name()));
+
     let pod = loop {
         let pod = session.list(&of_job).await?.objects.pop();
         match (
@@ -252,13 +254,16 @@ async fn output(job: &Doc, session: &Session) -> Result<String> {
             _ => waiting.pause("").await,
         }
     };
+
     let request = LogsRequest {
         namespace: pod.namespace().to_owned(),
         pod: pod.name().to_owned(),
         container: job::CONTAINER.to_owned(),
         ..LogsRequest::default()
     };
-    let (mut log, mut bytes) = (session.logs(request).await?, Vec::new());
+
+    let mut log = session.logs(request).await?;
+    let mut bytes = Vec::new();
     while let Some(chunk) = log.next().await? {
         bytes.extend(chunk);
     }

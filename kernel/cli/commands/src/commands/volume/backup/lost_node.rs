@@ -2,8 +2,7 @@
 use super::restore::{self, RestoreArgs};
 use crate::commands::question::{confirms, has_terminal};
 use anyhow::{Context, Result, bail, ensure};
-use sampan_api::{Key, rpc::Selection, storage};
-use sampan_manifests::doc::Doc;
+use sampan_api::{Key, rpc::Selection, storage, views::PersistentVolume};
 use sampan_output::Table;
 use sampan_printers::Moment;
 use sampan_session::{Session, failure::ErrorTracker};
@@ -20,10 +19,12 @@ pub async fn restore_all(node: &str, args: &RestoreArgs, session: &Session) -> R
     );
 
     let mut table = Table::new(["NAMESPACE", "CLAIM", "BACKUP", "TIME", "AGE", "FILES"]);
-    let (mut errors, mut restores) = (ErrorTracker::default(), Vec::new());
+    let mut errors = ErrorTracker::default();
+    let mut restores = Vec::new();
     for (namespace, claim) in claims {
         let mut args = args.clone();
-        (args.claim, args.replace) = (Some(claim.clone()), true);
+        args.claim = Some(claim.clone());
+        args.replace = true;
         let mut session = session.clone();
         session.namespace.clone_from(&namespace);
 
@@ -32,7 +33,8 @@ pub async fn restore_all(node: &str, args: &RestoreArgs, session: &Session) -> R
             .with_context(|| format!("{namespace}/{claim} is left out"));
         match prepared {
             Ok(Some(prepared)) => {
-                let (backup, time) = (&prepared.backup, prepared.backup.time());
+                let backup = &prepared.backup;
+                let time = prepared.backup.time();
                 let age = Moment::now().since(&time);
                 table.row([
                     namespace.as_str(),
@@ -72,18 +74,15 @@ async fn prepare(args: &RestoreArgs, session: &Session) -> Result<Option<restore
 /// Returns the namespaces and the names of the claims whose data is on a node.
 async fn claims_on(node: &str, session: &Session) -> Result<Vec<(String, String)>> {
     let volumes = session.list(&Selection::of(storage::VOLUMES)).await?.objects;
-    let is_there = |volume: &&Doc| {
-        volume.at("/metadata/labels")[storage::NODE_LABEL] == node
-            && volume.text("/status/phase") == "Bound"
-            && volume.at("/status/data/remote") != true
-    };
-    let claim = |volume: &Doc| {
-        (
-            volume.text("/spec/claimRef/namespace").to_owned(),
-            volume.text("/spec/claimRef/name").to_owned(),
-        )
-    };
-    let mut claims = Vec::from_iter(volumes.iter().filter(is_there).map(claim));
+    let volumes = volumes.iter().map(|volume| PersistentVolume::new(&volume.value));
+    let on_node = volumes.filter(|volume| {
+        volume.metadata().labels().get(storage::NODE_LABEL) == Some(node)
+            && volume.status().phase() == "Bound"
+            && volume.status().data().remote() != Some(true)
+    });
+
+    let claims = on_node.map(|volume| volume.spec().claim_ref());
+    let mut claims = Vec::from_iter(claims.map(|claim| (claim.namespace().to_owned(), claim.name().to_owned())));
     claims.retain(|(namespace, _)| namespace != backup_model::NAMESPACE);
     claims.sort();
     Ok(claims)

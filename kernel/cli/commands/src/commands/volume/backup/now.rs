@@ -1,8 +1,10 @@
 //! `volume backup now`: starts the backups of schedules, and waits for their results.
 use super::controller::{self, Waiting};
+use crate::any_object::metadata_of;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use backup_model::{REPOSITORIES, SCHEDULES};
 use clap::Args;
+use sampan_api::views::Condition;
 use sampan_manifests::doc::{Doc, list, number, text};
 use sampan_output::terminal;
 use sampan_session::{Session, failure::ErrorTracker};
@@ -67,7 +69,8 @@ pub async fn follow_all(schedules: &[Doc], session: &Session) -> Result<()> {
 
 /// Returns a schedule once its backups and their cleanups have ended.
 async fn wait(written: &Doc, session: &Session) -> Result<Doc> {
-    let (generation, namespace) = (number(&written.value, "/metadata/generation"), written.namespace());
+    let generation = metadata_of(&written.value).generation();
+    let namespace = written.namespace();
     let mut waiting = Waiting::new("waiting for the backups; they go on if you interrupt this command");
     let mut done = Vec::new();
     loop {
@@ -86,12 +89,13 @@ async fn wait(written: &Doc, session: &Session) -> Result<Doc> {
         done.sort();
         done.dedup();
 
+        let ready = Condition::new(schedule.condition("Ready"));
         let message = match records
             .iter()
-            .find(|record| !done.iter().any(|uid| record["uid"] == *uid))
+            .find(|record| !done.iter().any(|uid| text(record, "/uid") == uid))
         {
-            _ if number(schedule.condition("Ready"), "/observedGeneration") < generation => String::new(),
-            _ if schedule.condition("Ready")["reason"] == "InvalidSchedule" => return Ok(schedule),
+            _ if ready.observed_generation() < generation => String::new(),
+            _ if ready.reason() == "InvalidSchedule" => return Ok(schedule),
             Some(record) => format!("{namespace}/{}: {}", text(record, "/name"), text(record, "/progress")),
             None => return Ok(schedule),
         };
@@ -100,7 +104,8 @@ async fn wait(written: &Doc, session: &Session) -> Result<Doc> {
 }
 
 async fn report(schedule: &Doc, session: &Session) -> Result<()> {
-    let (records, namespace) = (list(&schedule.value, "/status/claims"), schedule.namespace());
+    let records = list(&schedule.value, "/status/claims");
+    let namespace = schedule.namespace();
     for record in records {
         println!(
             "{namespace}/{}: {}",
@@ -108,18 +113,15 @@ async fn report(schedule: &Doc, session: &Session) -> Result<()> {
             terminal::printable(text(record, "/message"))
         );
     }
+
     let failed = records.iter().filter(|record| number(record, "/failures") > 0).count();
     ensure!(
         failed == 0,
         "{failed} of {} backups in {namespace} have failed: the schedule stays, and tries again",
         records.len()
     );
-    let ready = schedule.condition("Ready");
-    ensure!(
-        ready["status"] == "True",
-        "{}",
-        terminal::printable(text(ready, "/message"))
-    );
+    let ready = Condition::new(schedule.condition("Ready"));
+    ensure!(ready.status() == "True", "{}", terminal::printable(ready.message()));
     if records.is_empty() {
         terminal::note("no selected claim has a volume yet: each is backed up once it has one");
     }
@@ -135,12 +137,12 @@ async fn report(schedule: &Doc, session: &Session) -> Result<()> {
     for ready in repositories
         .iter()
         .filter(is_own)
-        .map(|repository| repository.condition("Ready"))
+        .map(|repository| Condition::new(repository.condition("Ready")))
     {
-        let message = terminal::printable(text(ready, "/message"));
-        match text(ready, "/reason") {
+        let message = terminal::printable(ready.message());
+        match ready.reason() {
             "CleanupFailed" => terminal::warn(&format!("{message}. The cleanup is repeated, without another backup")),
-            _ if ready["status"] == "False" => errors.fail(&anyhow!(message)),
+            _ if ready.status() == "False" => errors.fail(&anyhow!(message)),
             _ => {}
         }
     }

@@ -1,9 +1,13 @@
 //! The flags that name restic's repositories, and the Secret that they amount to.
-use crate::commands::create::{contents, env_file};
+use crate::{
+    any_object::METADATA,
+    commands::create::{contents, env_file},
+};
 use anyhow::{Context, Result, ensure};
 use backup_model::job::{CA_CERTIFICATE, KEY};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
+use sampan_api::views::{ObjectMeta, Secret};
 use sampan_manifests::manifest;
 use sampan_oci::Digest;
 use sampan_output::terminal;
@@ -85,7 +89,8 @@ fn password(namespace: &str, key: &str) -> String {
 
 /// Returns the password that a Secret has for the repositories of a namespace.
 pub fn password_in(secret: &Value, namespace: &str) -> Option<String> {
-    let variable = |name: &str| String::from_utf8(BASE64_STANDARD.decode(secret["data"][name].as_str()?).ok()?).ok();
+    let data = Secret::new(secret).data();
+    let variable = |name: &str| String::from_utf8(BASE64_STANDARD.decode(data.get(name)?).ok()?).ok();
     variable(KEY)
         .map(|key| password(namespace, &key))
         .or_else(|| variable(PASSWORD))
@@ -103,6 +108,7 @@ impl RepositoryArgs {
             "{} must have one line of at least {MIN_KEY} characters: {NEW_KEY}",
             file.display()
         );
+
         if contents::content(file).is_ok_and(|bytes| bytes.strip_suffix(b"\n").unwrap_or(&bytes) != key.as_bytes()) {
             static TOLD: std::sync::Once = std::sync::Once::new();
             let message = format!(
@@ -111,6 +117,7 @@ impl RepositoryArgs {
             );
             TOLD.call_once(|| terminal::warn(&message));
         }
+
         let mut all = self.env_file.as_deref().map_or(Ok(Vec::new()), env_file::variables)?;
         for (name, value) in &mut all {
             let is_own = name.starts_with(PASSWORD) || name.starts_with("RESTIC_REPOSITORY") || name == KEY;
@@ -123,6 +130,7 @@ impl RepositoryArgs {
                 *value = inner.to_vec();
             }
         }
+
         all.push(match namespace {
             Some(namespace) => (PASSWORD.to_owned(), password(namespace, key).into()),
             None => (KEY.to_owned(), key.into()),
@@ -136,6 +144,7 @@ impl RepositoryArgs {
             );
             all.push((CA_CERTIFICATE.to_owned(), text.into()));
         }
+
         Ok(all
             .into_iter()
             .map(|(name, value)| (name, BASE64_STANDARD.encode(value).into()))
@@ -146,7 +155,7 @@ impl RepositoryArgs {
     /// repositories of the namespace `source`, or of all.
     pub fn with_secret(&self, source: Option<&str>, home: &str, name: &str) -> Result<(Value, Value)> {
         let mut secret = contents::secret_manifest("Opaque", name, self.variables(source)?.into());
-        secret["metadata"]["namespace"] = home.into();
+        secret[METADATA][ObjectMeta::NAMESPACE] = home.into();
         let repository = json!({"url": self.repository, "secretName": name, "image": DEFAULT_IMAGE});
         Ok((self.with_overrides(repository), secret))
     }
@@ -173,7 +182,8 @@ impl RepositoryArgs {
             repository["image"] = image.as_str().into();
         }
         if let Some((user, group)) = self.user {
-            (repository["runAsUser"], repository["runAsGroup"]) = (user.into(), group.into());
+            repository["runAsUser"] = user.into();
+            repository["runAsGroup"] = group.into();
         }
         repository
     }

@@ -6,7 +6,10 @@ use super::{
     listing::{self, Backup},
     repository::{RepositoryArgs, Source},
 };
-use crate::commands::delete::in_background;
+use crate::{
+    any_object::{METADATA, SPEC},
+    commands::delete::in_background,
+};
 use anyhow::{Result, bail, ensure};
 use backup_model::{API_VERSION, POD_LABEL, RESTORES, permit, tags};
 use clap::Args;
@@ -14,8 +17,9 @@ use sampan_api::{
     Key,
     rpc::Selection,
     storage::{self, PodClaim},
+    views::{List, ObjectMeta, PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod, VolumeResourceRequirements},
 };
-use sampan_manifests::doc::{Doc, entries, list, text};
+use sampan_manifests::doc::{Doc, text};
 use sampan_output::terminal;
 use sampan_printers::Moment;
 use sampan_session::{Session, failure};
@@ -127,7 +131,8 @@ pub(super) async fn run(args: &RestoreArgs, session: &Session) -> Result<()> {
 
 /// Returns the same restore, if it runs already.
 pub(super) async fn running(args: &RestoreArgs, session: &Session) -> Result<Option<Doc>> {
-    let (name, namespace) = (args.name(), &session.namespace);
+    let name = args.name();
+    let namespace = &session.namespace;
     let all = controller::list(RESTORES, namespace, session).await?;
     let Some(running) = all
         .into_iter()
@@ -147,7 +152,8 @@ pub(super) async fn running(args: &RestoreArgs, session: &Session) -> Result<Opt
 }
 
 pub(super) async fn prepare(args: &RestoreArgs, session: &Session) -> Result<Prepared> {
-    let (name, source) = (args.name(), args.source(session)?);
+    let name = args.name();
+    let source = args.source(session)?;
     let access = Access::to(&source, &args.repository, session).await?;
     let claim = session
         .find(&Key::new(storage::CLAIMS, &session.namespace, name))
@@ -156,22 +162,7 @@ pub(super) async fn prepare(args: &RestoreArgs, session: &Session) -> Result<Pre
         check_claim(claim, args, session).await?;
     }
 
-    let mut backups = listing::backups(&source, &access, session).await?;
-    // What was on a lost node is the present claim, whatever came before that.
-    let is_of_claim = |backup: &Backup| tags::value(&backup.tags, tags::CLAIM) == claim.as_ref().map(Doc::uid);
-    if args.lost_node.is_some() && backups.iter().any(is_of_claim) {
-        backups.retain(is_of_claim);
-    }
-    let list = format!(
-        "sampan volume backup ls {} -n {}{}",
-        source.path(),
-        session.namespace,
-        args.repository.typed()
-    );
-    let backup = choose(&backups, args.backup.as_deref(), &list, &args.typed(session))?;
-    if args.backup.is_none() {
-        check_unasked(&backups, &source, &access, args, session).await?;
-    }
+    let backup = chosen_backup(claim.as_ref(), &source, &access, args, session).await?;
 
     let root = tags::value(&backup.tags, tags::ROOT);
     if let Some(root) = root.filter(|root| !root.starts_with("0:") && access.repository["runAsUser"].is_number()) {
@@ -182,10 +173,8 @@ pub(super) async fn prepare(args: &RestoreArgs, session: &Session) -> Result<Pre
     }
 
     let mut spec = access.fields();
-    spec["claimTemplate"] = template(backup, claim.as_ref(), &source, args, session).await?;
-    let replaced = claim
-        .as_ref()
-        .filter(|claim| args.replace || !claim.text("/spec/volumeName").is_empty());
+    spec["claimTemplate"] = template(&backup, claim.as_ref(), &source, args, session).await?;
+    let replaced = claim.as_ref().filter(|claim| args.replace || has_volume(claim));
     let path = source.path();
     let fields = [
         ("claimName", Some(name)),
@@ -198,12 +187,45 @@ pub(super) async fn prepare(args: &RestoreArgs, session: &Session) -> Result<Pre
     for (field, value) in fields.into_iter().filter(|(_, value)| value.is_some()) {
         spec[field] = value.into();
     }
+
     Ok(Prepared {
-        backup: backup.clone(),
+        backup,
         source,
         access,
         spec,
     })
+}
+
+/// Returns the backup that the flags name, or else the latest.
+async fn chosen_backup(
+    claim: Option<&Doc>,
+    source: &Source,
+    access: &Access,
+    args: &RestoreArgs,
+    session: &Session,
+) -> Result<Backup> {
+    let mut backups = listing::backups(source, access, session).await?;
+    // What was on a lost node is the present claim, whatever came before that.
+    let is_of_claim = |backup: &Backup| tags::value(&backup.tags, tags::CLAIM) == claim.map(Doc::uid);
+    if args.lost_node.is_some() && backups.iter().any(is_of_claim) {
+        backups.retain(is_of_claim);
+    }
+
+    let list = format!(
+        "sampan volume backup ls {} -n {}{}",
+        source.path(),
+        session.namespace,
+        args.repository.typed()
+    );
+    let backup = choose(&backups, args.backup.as_deref(), &list, &args.typed(session))?;
+    if args.backup.is_none() {
+        check_unasked(&backups, source, access, args, session).await?;
+    }
+    Ok(backup.clone())
+}
+
+fn has_volume(claim: &Doc) -> bool {
+    !PersistentVolumeClaim::new(&claim.value).spec().volume_name().is_empty()
 }
 
 /// Fails if the cluster knows a reason why the user may not want the latest of these backups.
@@ -234,15 +256,14 @@ async fn check_unasked(
 }
 
 pub(super) async fn carry_out(prepared: Prepared, args: &RestoreArgs, session: &Session) -> Result<()> {
-    let (
-        Prepared {
-            backup,
-            source,
-            access,
-            spec,
-        },
-        name,
-    ) = (prepared, args.name());
+    let Prepared {
+        backup,
+        source,
+        access,
+        spec,
+    } = prepared;
+    let name = args.name();
+
     controller::install(session).await?;
     if let Some(earlier) = session.find(&Key::new(RESTORES, &session.namespace, name)).await? {
         session.delete(in_background(&earlier)).await?;
@@ -258,7 +279,8 @@ pub(super) async fn carry_out(prepared: Prepared, args: &RestoreArgs, session: &
         controller::create_with_secret(&permit, access.secret.as_ref(), session).await?;
     }
 
-    let (id, time) = (backup.short_id(), backup.time());
+    let id = backup.short_id();
+    let time = backup.time();
     println!(
         "restoring the backup {id} of {}, taken at {time} ({} ago)",
         source.path(),
@@ -273,11 +295,11 @@ fn has_ended(restore: &Doc) -> bool {
 
 /// Checks that an existing claim may get the restored volume.
 async fn check_claim(claim: &Doc, args: &RestoreArgs, session: &Session) -> Result<()> {
-    let (name, has_volume) = (claim.name(), !claim.text("/spec/volumeName").is_empty());
+    let name = claim.name();
     let backup = args.backup.as_ref().and_then(|id| shlex::try_quote(id).ok());
     let backup = backup.map(|id| format!(" --backup {id}")).unwrap_or_default();
     ensure!(
-        args.replace || claim.text("/status/phase") == "Pending",
+        args.replace || PersistentVolumeClaim::new(&claim.value).status().phase() == "Pending",
         "the claim {name} exists: add --replace, or restore into another with `{}{backup}`",
         RestoreArgs {
             claim: Some(format!("{name}-restored")),
@@ -287,18 +309,21 @@ async fn check_claim(claim: &Doc, args: &RestoreArgs, session: &Session) -> Resu
         .typed(session)
     );
     ensure!(
-        has_volume || (args.class.is_none() && args.size.is_none()),
+        has_volume(claim) || (args.class.is_none() && args.size.is_none()),
         "the claim {name} has its class and its size already: delete it to change them, since it has no data"
     );
+
     let pods = session
         .list(&Selection::within("pods", claim.namespace()))
         .await?
         .objects;
     let uses = |pod: &&Doc| {
-        let claims = PodClaim::among(pod.at("/spec/volumes"), pod.namespace(), pod.name());
+        let view = Pod::new(&pod.value);
+        let claims = PodClaim::among(view.spec().volumes().json(), pod.namespace(), pod.name());
+        let metadata = view.metadata();
         let is_application =
-            pod.at("/metadata/labels")[POD_LABEL].is_null() && pod.at("/metadata/deletionTimestamp").is_null();
-        let node = pod.text("/spec/nodeName");
+            !metadata.labels().contains_key(POD_LABEL) && !metadata.has(ObjectMeta::DELETION_TIMESTAMP);
+        let node = view.spec().node_name();
         is_application
             && !node.is_empty()
             && args.lost_node.as_deref() != Some(node)
@@ -325,25 +350,14 @@ async fn template(
     let mut template = tags::claim(&backup.tags);
     // A copy must not look like a part of the original's release.
     if source.namespace != session.namespace || args.name() != source.claim {
-        template["metadata"] = json!({});
+        template[METADATA] = json!({});
     }
-    let mut requests = template["spec"]["resources"]["requests"].take();
-    if let Some(claim) = claim {
-        let is_of_binding = |key: &str| key.starts_with("pv.kubernetes.io/") || key.starts_with("volume.");
-        let annotations = entries(&claim.value, "/metadata/annotations").filter(|(key, _)| !is_of_binding(key));
-        let annotations: Value = annotations.map(|(key, value)| (key, value.clone())).collect();
-        let labels: Value = entries(&claim.value, "/metadata/labels")
-            .map(|(key, value)| (key, value.clone()))
-            .collect();
-        // With its managers, Helm and other appliers go on as before.
-        let managers = Vec::from_iter(
-            list(&claim.value, "/metadata/managedFields")
-                .iter()
-                .filter(|entry| entry["subresource"].is_null()),
-        );
-        template = json!({"metadata": {"labels": labels, "annotations": annotations, "managedFields": managers},
-            "spec": {"accessModes": claim.at("/spec/accessModes"), "storageClassName": claim.at("/spec/storageClassName")}});
-        let own = claim.at("/spec/resources/requests");
+
+    let resources = &mut template[SPEC][PersistentVolumeClaimSpec::RESOURCES];
+    let mut requests = resources[VolumeResourceRequirements::REQUESTS].take();
+    if let Some(claim) = claim.map(|claim| PersistentVolumeClaim::new(&claim.value)) {
+        template = template_of(claim);
+        let own = claim.spec().resources().requests().json();
         if storage::bytes(own) > storage::bytes(&requests) {
             requests = own.clone();
         }
@@ -355,11 +369,15 @@ async fn template(
         storage::bytes(&requests).is_some_and(|bytes| bytes > 0),
         "the size of the claim is unknown: give one with --size, as in 10Gi"
     );
-    template["spec"]["resources"] = json!({ "requests": requests });
+    template[SPEC][PersistentVolumeClaimSpec::RESOURCES] = json!({ "requests": requests });
+
     if let Some(class) = &args.class {
-        template["spec"]["storageClassName"] = class.as_str().into();
+        template[SPEC][PersistentVolumeClaimSpec::STORAGE_CLASS_NAME] = class.as_str().into();
     }
-    let class = text(&template, "/spec/storageClassName");
+    let class = PersistentVolumeClaim::new(&template)
+        .spec()
+        .storage_class_name()
+        .unwrap_or_default();
     let lacks = async |resource, name| match session.find(&Key::new(resource, "", name)).await {
         Err(error) if failure::is_forbidden(&error) => Ok(false),
         found => found.map(|found| found.is_none()),
@@ -374,10 +392,28 @@ async fn template(
     Ok(template)
 }
 
+/// Returns what a claim keeps when it gets another volume, apart from its size.
+fn template_of(claim: PersistentVolumeClaim<'_>) -> Value {
+    let metadata = claim.metadata();
+    let is_of_binding = |key: &str| key.starts_with("pv.kubernetes.io/") || key.starts_with("volume.");
+    let annotations = Value::from_iter(metadata.annotations().iter().filter(|(key, _)| !is_of_binding(key)));
+    let labels = Value::from_iter(metadata.labels().iter());
+
+    // With its managers, Helm and other appliers go on as before.
+    let managers = List::<&Value>::new(metadata.managed_fields()).iter();
+    let managers = Vec::from_iter(managers.filter(|entry| entry["subresource"].is_null()));
+
+    json!({
+        "metadata": {"labels": labels, "annotations": annotations, "managedFields": managers},
+        "spec": {"accessModes": claim.spec().access_modes().json(), "storageClassName": claim.spec().storage_class_name()},
+    })
+}
+
 pub(super) async fn follow(restore: &Doc, args: &RestoreArgs, session: &Session) -> Result<()> {
     if args.no_wait {
         return Ok(());
     }
+
     let mut waiting = Waiting::new("the restore goes on if you interrupt this command");
     let ended = loop {
         let current = session.get(&restore.key()).await?;
@@ -387,12 +423,14 @@ pub(super) async fn follow(restore: &Doc, args: &RestoreArgs, session: &Session)
         waiting.pause(current.text("/status/message")).await;
     };
     drop(waiting);
-    let (name, message) = (ended.name(), terminal::printable(ended.text("/status/message")));
+
+    let name = ended.name();
+    let message = terminal::printable(ended.text("/status/message"));
     if ended.text("/status/phase") != "Succeeded" {
         let claim = session
             .find(&Key::new(storage::CLAIMS, ended.namespace(), name))
             .await?;
-        let is_new = claim.is_some_and(|claim| claim.text("/spec/volumeName").is_empty());
+        let is_new = claim.is_some_and(|claim| !has_volume(&claim));
         let objects = format!(
             "volumerestore/{name}{} -n {}",
             if is_new { format!(" pvc/{name}") } else { String::new() },
@@ -409,6 +447,7 @@ pub(super) async fn follow(restore: &Doc, args: &RestoreArgs, session: &Session)
         };
         bail!("{message}\nThe claim {name} has not got the data. {next}");
     }
+
     session.delete(in_background(&ended)).await?;
     println!("persistentvolumeclaim/{name} {message}");
     let owners = terminal::printable(ended.text("/status/changedOwners"));

@@ -4,12 +4,20 @@ use super::{
     controller, now,
     repository::{RepositoryArgs, password_in},
 };
-use crate::commands::{delete::in_background, write_args::word};
+use crate::{
+    any_object::{METADATA, kind_of, metadata_of},
+    commands::{delete::in_background, write_args::word},
+};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use backup_model::{API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, delegating_spec};
 use clap::{ArgGroup, Args, ValueEnum, value_parser};
 use cron_schedule::{Schedule, TimeZone};
-use sampan_api::{Key, LabelSelector, rpc::Selection, storage};
+use sampan_api::{
+    Key, LabelSelector,
+    rpc::Selection,
+    storage,
+    views::{ObjectMeta, Secret},
+};
 use sampan_manifests::doc::{Doc, list, text};
 use sampan_printers::age;
 use sampan_session::{Session, WriteOptions};
@@ -141,9 +149,11 @@ impl ScheduleArgs {
             .into_iter()
             .filter_map(|(unit, count)| Some((unit, count?)))
             .collect();
+
         let mut spec = json!({"schedule": self.schedule, "timeZone": self.time_zone, "repository": repository, "keep": keep,
             "useSnapshot": format!("{:?}", self.use_snapshot), "timeoutSeconds": self.deadline.as_secs(), "maxPauseSeconds": self.max_pause.as_secs(),
             "requestTime": now::request_time()});
+
         if self.claims.is_empty() {
             let selector = LabelSelector::parse(self.selector.as_deref().unwrap_or_default());
             spec["selector"] = selector.map_err(|error| anyhow!(error.message))?.to_json();
@@ -181,7 +191,8 @@ impl ScheduleArgs {
 
     /// Returns the object with the settings, and its Secret. An administrator's are out of the reach of tenants.
     async fn manifests(&self, session: &Session) -> Result<(Value, Value)> {
-        let (name, namespace) = (&self.name, &session.namespace);
+        let name = &self.name;
+        let namespace = &session.namespace;
         if !controller::is_administrator(session).await? {
             ensure!(
                 !self.all_namespaces,
@@ -202,7 +213,8 @@ impl ScheduleArgs {
         let (repository, secret) = self.repository.with_secret(only, NAMESPACE, &own_name)?;
         let mut spec = self.spec(&repository)?;
         if let Some(only) = only {
-            (spec["namespace"], spec["scheduleName"]) = (only.into(), name.as_str().into());
+            spec["namespace"] = only.into();
+            spec["scheduleName"] = name.as_str().into();
         }
         Ok((manifest("ClusterBackupSchedule", "", &own_name, spec), secret))
     }
@@ -211,7 +223,7 @@ impl ScheduleArgs {
 fn manifest(kind: &str, namespace: &str, name: &str, spec: Value) -> Value {
     let mut manifest = json!({"apiVersion": API_VERSION, "kind": kind, "metadata": {"name": name}, "spec": spec});
     if !namespace.is_empty() {
-        manifest["metadata"]["namespace"] = namespace.into();
+        manifest[METADATA][ObjectMeta::NAMESPACE] = namespace.into();
     }
     manifest
 }
@@ -301,7 +313,10 @@ async fn delegate(settings: &Doc, name: &str, namespaces: &BTreeSet<String>, ses
         let secret = session
             .find(&Key::new("secrets", namespace, &secret_name(name)))
             .await?;
-        let is_own = |secret: &Doc| secret.text("/metadata/ownerReferences/0/uid") == schedule.uid();
+        let is_own = |secret: &Doc| {
+            let owner = metadata_of(&secret.value).owner_references().first();
+            owner.is_some_and(|owner| owner.uid() == schedule.uid())
+        };
         if let Some(secret) = secret.filter(is_own) {
             session.delete(in_background(&secret)).await?;
         }
@@ -326,7 +341,7 @@ async fn check_name(
                 || session
                     .find(&key)
                     .await?
-                    .is_none_or(|stored| stored.at("/data") == &secret["data"]),
+                    .is_none_or(|stored| Secret::new(&stored.value).data() == Secret::new(secret).data()),
             "the namespace {} has a Secret {} of its own: give the schedule another name",
             key.namespace,
             key.name
@@ -338,7 +353,7 @@ async fn check_name(
     ensure!(
         args.all_namespaces
             || owner.is_empty()
-            || (settings["kind"] == "ClusterBackupSchedule" && settings["metadata"]["name"] == owner),
+            || (kind_of(settings) == "ClusterBackupSchedule" && metadata_of(settings).name() == owner),
         "the schedule {name} has its settings from an administrator's ClusterBackupSchedule {owner}: give yours another name"
     );
     Ok(())
@@ -346,11 +361,12 @@ async fn check_name(
 
 /// Checks that the new key opens the backups that schedules have saved at the same URL, as far as the user can read their keys.
 async fn check_key(settings: &Value, secret: &Value, existing: &[Doc], session: &Session) -> Result<()> {
+    let url = &settings["spec"]["repository"]["url"];
+
     // A key that fails at a repository may be the mistake that the user corrects.
     let has_wrong_key = |schedule: &Doc| {
         let mut records = list(&schedule.value, "/status/claims").iter();
-        schedule.at("/status/url") == &settings["spec"]["repository"]["url"]
-            && records.any(|record| text(record, "/message").contains("wrong password"))
+        schedule.at("/status/url") == url && records.any(|record| text(record, "/message").contains("wrong password"))
     };
     if existing.iter().any(has_wrong_key) {
         return Ok(());
@@ -362,15 +378,14 @@ async fn check_key(settings: &Value, secret: &Value, existing: &[Doc], session: 
             .any(|record| !text(record, "/lastBackup").is_empty())
     };
     for schedule in existing.iter().filter(has_saved) {
-        let (namespace, name) = (schedule.namespace(), schedule.name());
+        let namespace = schedule.namespace();
+        let name = schedule.name();
         let (holder, home) = match schedule.text("/spec/clusterSchedule") {
             "" => (Some(schedule.clone()), namespace),
-            _ if settings["kind"] == "BackupSchedule" => continue,
+            _ if kind_of(settings) == "BackupSchedule" => continue,
             owner => (session.find(&Key::new(CLUSTER_SCHEDULES, "", owner)).await?, NAMESPACE),
         };
-        let Some(holder) =
-            holder.filter(|holder| *holder.at("/spec/repository/url") == settings["spec"]["repository"]["url"])
-        else {
+        let Some(holder) = holder.filter(|holder| holder.at("/spec/repository/url") == url) else {
             continue;
         };
 
