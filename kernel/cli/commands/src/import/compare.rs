@@ -1,8 +1,9 @@
 //! Compares an object of an import with the one that the cluster has under its name.
 use super::{
     guard::{CLOSED, GATEWAY_API},
-    item::{Item, Mode},
+    item::{ANNOTATIONS, Item, LABELS, Mode},
 };
+use crate::any_object::{API_VERSION, METADATA, SPEC, STATUS, below, metadata_of};
 use network_annotations::{
     Meaning,
     backends::{NODE_BACKENDS, SHARE_SERVICE},
@@ -10,9 +11,12 @@ use network_annotations::{
     ingress::{CLASS, FILTER, meaning, needs_https},
     nginx::config_map::BLOCKED_BY,
 };
-use sampan_api::{meta::LAST_APPLIED, pod_model::well_known::REVISION};
+use sampan_api::{
+    meta::LAST_APPLIED,
+    pod_model::well_known::REVISION,
+    views::{ClusterRole, DeploymentSpec, IngressSpec, ObjectMeta, PersistentVolumeClaimSpec, Secret, ServiceSpec},
+};
 use sampan_kinds::{admission, schema};
-use sampan_manifests::doc::at;
 use serde_json::{Map, Value};
 
 /// The beginnings of the labels and annotations that a cluster gives to objects.
@@ -31,6 +35,9 @@ const OF_CLUSTER: [&str; 10] = [
 
 /// The consents that only Sampan asks for, so that no source has them.
 const CONSENTS: [&str; 2] = [SHARE_SERVICE, NODE_BACKENDS];
+
+/// The maps of the metadata that an import compares.
+const MAPS: [&str; 2] = [ObjectMeta::LABELS.name, ObjectMeta::ANNOTATIONS.name];
 
 /// Returns the fields of `wanted` that `stored` lacks, as a merge patch. It is null if there are none.
 pub fn missing(wanted: &Value, stored: &Value) -> Value {
@@ -78,66 +85,73 @@ fn with_defaults(item: &Item, object: Value) -> Value {
 /// Returns whether the cluster still has all that was written of an item.
 pub fn has_arrived(item: &Item, stored: &Value) -> bool {
     let mut wanted = Item::new(with_defaults(item, item.manifest()));
-    wanted.remove("", |field| ["apiVersion", "status"].contains(&field));
-    wanted.remove("/metadata", |field| !["labels", "annotations"].contains(&field));
+    wanted.remove_where(&[], |field| [API_VERSION, STATUS].contains(&field));
+    wanted.remove_where(&[METADATA], |field| !MAPS.contains(&field));
     // An autoscaler may have changed these already.
-    wanted.remove("/spec", |field| field == "replicas");
+    wanted.remove(&[SPEC, DeploymentSpec::REPLICAS.name]);
     covers(stored, &wanted.object)
 }
 
 /// Returns whether the cluster's volume or claim is that of an item. They are never replaced, and a claim may have grown.
 pub fn is_same_volume(item: &Item, stored: &Value) -> bool {
     let wanted = with_defaults(item, item.manifest());
+    let volume_name = PersistentVolumeClaimSpec::VOLUME_NAME;
     match item.kind() {
-        "PersistentVolumeClaim" => covers(&stored["spec"]["volumeName"], &wanted["spec"]["volumeName"]),
-        _ => covers(&stored["spec"], &wanted["spec"]),
+        "PersistentVolumeClaim" => covers(&stored[SPEC][volume_name], &wanted[SPEC][volume_name]),
+        _ => covers(&stored[SPEC], &wanted[SPEC]),
     }
 }
 
 /// Returns the object that gives a stored one the state of an item. It keeps only consents, and what the cluster itself has set.
 pub fn replacement(item: &Item, stored: &Value) -> Value {
     let mut next = Item::new(item.manifest());
-    for field in ["labels", "annotations"] {
-        for (key, value) in stored["metadata"][field].as_object().into_iter().flatten() {
+    for field in MAPS {
+        for (key, value) in stored[METADATA][field].as_object().into_iter().flatten() {
             // The source does not tell what an object that the import completes should lack.
             let is_kept = (item.is_added && item.mode == Mode::Complete)
                 || OF_CLUSTER.iter().any(|own| key.starts_with(own))
                 || CONSENTS.contains(&key.as_str());
-            if is_kept && next.object["metadata"][field][key].is_null() {
-                next.object["metadata"][field][key] = value.clone();
+            if is_kept && next.object[METADATA][field][key].is_null() {
+                next.object[METADATA][field][key] = value.clone();
             }
         }
     }
 
-    let own = match item.kind() {
-        "Namespace" => "/spec",
-        "Pod" | "Job" if covers(&stored["spec"], &with_defaults(item, item.manifest())["spec"]) => "/spec",
-        "Secret" if item.text("/type") == "kubernetes.io/service-account-token" => "/data",
-        "ClusterRole" if item.at("/aggregationRule").is_object() => "/rules",
-        "Ingress" if item.at("/spec/ingressClassName").is_null() && item.annotation(CLASS).is_empty() => {
-            "/spec/ingressClassName"
-        }
-        _ => "/status",
-    };
-    for pointer in [
-        own,
-        "/status",
-        "/metadata/finalizers",
-        "/metadata/ownerReferences",
-        "/metadata/resourceVersion",
+    for path in [
+        field_of_cluster(item, stored),
+        &[STATUS],
+        &[METADATA, ObjectMeta::FINALIZERS.name],
+        &[METADATA, ObjectMeta::OWNER_REFERENCES.name],
+        &[METADATA, ObjectMeta::RESOURCE_VERSION.name],
     ] {
-        if !at(stored, pointer).is_null() {
-            next.set(pointer, at(stored, pointer).clone());
+        let value = below(stored, path);
+        if !value.is_null() {
+            next.set(path, value.clone());
         }
     }
     next.object
 }
 
-/// Returns the fields by which an object keeps clients or pods out, each as the pointer to its map and its name.
-fn restrictions(object: &Item) -> Vec<(&'static str, &str)> {
-    let (map, name) = match object.kind() {
-        "Service" => ("/spec", "loadBalancerSourceRanges"),
-        "Namespace" => ("/metadata/labels", "pod-security.kubernetes.io/enforce"),
+/// Returns the path of the field that the cluster fills in for an object of this kind.
+fn field_of_cluster(item: &Item, stored: &Value) -> &'static [&'static str] {
+    let has_class = || IngressSpec::new(item.spec()).has(IngressSpec::INGRESS_CLASS_NAME);
+    match item.kind() {
+        "Namespace" => &[SPEC],
+        "Pod" | "Job" if covers(&stored[SPEC], &with_defaults(item, item.manifest())[SPEC]) => &[SPEC],
+        "Secret" if Secret::new(&item.object).type_() == "kubernetes.io/service-account-token" => &[Secret::DATA.name],
+        "ClusterRole" if ClusterRole::new(&item.object).aggregation_rule().json().is_object() => {
+            &[ClusterRole::RULES.name]
+        }
+        "Ingress" if !has_class() && item.annotation(CLASS).is_empty() => &[SPEC, IngressSpec::INGRESS_CLASS_NAME.name],
+        _ => &[STATUS],
+    }
+}
+
+/// Returns the fields by which an object keeps clients or pods out, each as the path of its map and its name.
+fn restrictions(object: &Item) -> Vec<(&'static [&'static str], &str)> {
+    let (map, name): (&[&str], _) = match object.kind() {
+        "Service" => (&[SPEC], ServiceSpec::LOAD_BALANCER_SOURCE_RANGES.name),
+        "Namespace" => (LABELS, "pod-security.kubernetes.io/enforce"),
         kind if kind == "Ingress" || object.group() == GATEWAY_API => {
             let restricts = |(key, value): &(&str, &str)| match *key {
                 BLOCKED_BY => *value != CLOSED,
@@ -145,32 +159,34 @@ fn restrictions(object: &Item) -> Vec<(&'static str, &str)> {
                 _ => needs_https(key, value) || meaning(key, value) == Meaning::Restriction,
             };
             let own = network_annotations::of(&object.object).filter(restricts);
-            return own.map(|(key, _)| ("/metadata/annotations", key)).collect();
+            return own.map(|(key, _)| (ANNOTATIONS, key)).collect();
         }
         _ => return Vec::new(),
     };
-    Vec::from_iter((!object.at(map)[name].is_null()).then_some((map, name)))
+    Vec::from_iter((!below(&object.object, map)[name].is_null()).then_some((map, name)))
 }
 
 /// Gives a replacement the restrictions that only the stored object has, since they may stand for an accepted cause. Returns
 /// whether there are any, and a sentence for each restriction that the two do not have alike.
 pub fn keep_restrictions(next: &mut Value, stored: &Value) -> (bool, Vec<String>) {
-    let (wanted, stored) = (Item::new(next.clone()), Item::new(stored.clone()));
-    let (mut result, mut notes) = (wanted.clone(), Vec::new());
+    let wanted = Item::new(next.clone());
+    let stored = Item::new(stored.clone());
     let of_source = restrictions(&wanted);
+
+    let mut result = wanted.clone();
+    let mut notes = Vec::new();
     for (map, name) in restrictions(&stored) {
-        let value = &stored.at(map)[name];
+        let value = &below(&stored.object, map)[name];
         if !of_source.contains(&(map, name)) {
-            let mut fields = result.at(map).clone();
-            fields[name] = value.clone();
-            result.set(map, fields);
+            result.set(&[map, &[name]].concat(), value.clone());
             notes.push(format!("--overwrite keeps the restriction {name}, which the source lacks. Remove it yourself, or accept the object."));
-        } else if wanted.at(map)[name] != *value {
+        } else if below(&wanted.object, map)[name] != *value {
             notes.push(format!(
                 "--overwrite gives the restriction {name} the value of the source, in place of {value}."
             ));
         }
     }
+
     *next = result.object;
     (*next != wanted.object, notes)
 }
@@ -179,13 +195,13 @@ pub fn keep_restrictions(next: &mut Value, stored: &Value) -> (bool, Vec<String>
 pub fn lacked_restriction(wanted: &Value, stored: &Value) -> Option<String> {
     let wanted = Item::new(wanted.clone());
     let mut all = restrictions(&wanted).into_iter();
-    let lacked = all.find(|(map, name)| wanted.at(map)[name] != at(stored, map)[name]);
+    let lacked = all.find(|(map, name)| below(&wanted.object, map)[name] != below(stored, map)[name]);
     lacked.map(|(_, name)| name.to_owned())
 }
 
 /// Returns whether an earlier import has closed a route.
 pub fn is_closed(stored: &Value) -> bool {
-    stored["metadata"]["annotations"][BLOCKED_BY] == CLOSED
+    metadata_of(stored).annotations().get(BLOCKED_BY) == Some(CLOSED)
 }
 
 /// Returns whether two objects have the same fields, labels and annotations, apart from the record of `apply` and the mark of
@@ -193,7 +209,7 @@ pub fn is_closed(stored: &Value) -> bool {
 pub fn is_same(one: &Value, other: &Value) -> bool {
     let content = |object: &Value| {
         let mut item = Item::new(object.clone());
-        item.remove("/metadata/annotations", |key| {
+        item.remove_where(ANNOTATIONS, |key| {
             key == LAST_APPLIED || (key == BLOCKED_BY && is_closed(object))
         });
         item.manifest()

@@ -17,11 +17,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ipnet::IpNet;
 use network_annotations::backends::SHARE_SERVICE;
-use sampan_api::{Key, dual_stack::ClusterRanges, rpc::Selection};
-use sampan_manifests::{
-    custom_kinds,
-    doc::{Doc, list},
+use sampan_api::{
+    Key,
+    dual_stack::ClusterRanges,
+    rpc::Selection,
+    views::{Cluster, DeploymentSpec, EndpointSlice, OwnerReference, ReplicaSet},
 };
+use sampan_manifests::{custom_kinds, doc::Doc};
 use sampan_output::{progress, terminal};
 use sampan_session::{Session, failure};
 use serde_json::Value;
@@ -64,29 +66,26 @@ impl Destination {
     /// # Errors
     /// If the cluster does not answer.
     pub async fn open(session: Session) -> Result<Self> {
-        let id = session
-            .get(&Key::new("namespaces", "", "kube-system"))
-            .await?
-            .uid()
-            .to_owned();
+        let system = session.get(&Key::new("namespaces", "", "kube-system")).await?;
         let nodes = session.list(&Selection::of("nodes")).await?.objects;
+
         let services = session.list(&Selection::of("services")).await?.objects;
         let services = services.into_iter().map(|service| Item::new(service.value));
+        let consenting = services.filter(|service| !service.annotation(SHARE_SERVICE).is_empty());
+
         let guards = guards::stored(&session).await?;
+
         let cluster = session.get(&Key::new("clusters.sampan.dev", "", "cluster")).await?;
-        let ranges = ClusterRanges::read(
-            cluster.text("/status/ranges/pods"),
-            cluster.text("/status/ranges/services"),
-        )?;
+        let ranges = Cluster::new(&cluster.value).status().ranges();
+        let ranges = ClusterRanges::read(ranges.pods(), ranges.services())?;
+
         Ok(Destination {
             session,
             nodes,
-            consenting: services
-                .filter(|service| !service.annotation(SHARE_SERVICE).is_empty())
-                .collect(),
+            consenting: consenting.collect(),
             pod_ranges: ranges.pods.iter().collect(),
             guarded: guards.iter().map(|guard| guards::cause(guard).to_owned()).collect(),
-            id,
+            id: system.uid().to_owned(),
         })
     }
 
@@ -108,17 +107,19 @@ impl Destination {
     pub async fn copy(&self, plan: &mut Plan, holds: bool, overwrites: bool, timeout: Duration) -> Result<()> {
         let is_source = plan
             .find("namespace/kube-system")
-            .is_some_and(|own| own.text("/metadata/uid") == self.id);
+            .is_some_and(|own| own.metadata().uid() == self.id);
         ensure!(
             !is_source,
             "the current context is the source itself: select the new cluster with --context"
         );
+
         addresses::keep(plan, &self.session).await?;
         rules::check_nodes(plan);
         for item in plan.items.iter().filter(|item| item.moves()) {
             custom_kinds::register_definition(&item.object);
         }
         plan.is_applied = true;
+
         let stages = stages::of(plan);
         let total = stages.values().map(Vec::len).sum::<usize>();
         let mut run = Run {
@@ -129,6 +130,7 @@ impl Destination {
             orphans: Vec::new(),
             bar: progress::items("copying", total as u64),
         };
+
         let mut copied = Ok(());
         for (stage, items) in &stages {
             copied = run.stage(*stage, items, holds, timeout).await;
@@ -206,9 +208,9 @@ impl Run<'_> {
         }
 
         // A rollout that is not paused may have gone on since an earlier run.
-        let is_paused = owner.at("/spec/paused") == true;
+        let is_paused = DeploymentSpec::new(owner.spec()).paused();
         let stored = self.session.find(&write::key(item)?).await?;
-        if stored.is_none_or(|set| is_paused && set.at("/spec/replicas") == 0) {
+        if stored.is_none_or(|set| is_paused && ReplicaSet::new(&set.value).spec().replicas() == 0) {
             let message = "The version of this ReplicaSet does not run, since the cluster has its Deployment already.";
             let next = "Delete the Deployment in the new cluster, and repeat the command.";
             self.plan.note(Section::WillNotWork, at, message, next);
@@ -271,17 +273,23 @@ impl Run<'_> {
     /// Returns an item's owners with their new uids, and whether some that move do not exist yet. Other owners are dropped, or the
     /// garbage collector would delete the object.
     fn owners(&self, item: &Item) -> (Vec<Value>, bool) {
-        let (mut owners, mut lacks_owners) = (Vec::new(), false);
-        for reference in item.list("/metadata/ownerReferences") {
-            let Some(owner) = self.plan.owner(reference).filter(|at| self.plan.items[*at].moves()) else {
+        let mut owners = Vec::new();
+        let mut lacks_owners = false;
+        for reference in item.metadata().owner_references() {
+            let Some(owner) = self
+                .plan
+                .owner(Some(reference))
+                .filter(|at| self.plan.items[*at].moves())
+            else {
                 continue;
             };
             let Some(uid) = self.uids.get(&owner) else {
                 lacks_owners = true;
                 continue;
             };
-            let mut reference = reference.clone();
-            reference["uid"] = uid.as_str().into();
+
+            let mut reference = reference.json().clone();
+            reference[OwnerReference::UID] = uid.as_str().into();
             owners.push(reference);
         }
         (owners, lacks_owners)
@@ -313,10 +321,10 @@ impl Run<'_> {
                 let slices = Selection::within("endpointslices.discovery.k8s.io", &namespace);
                 let slices = slices.with_labels(format!("kubernetes.io/service-name={name}"));
                 let is_ready = |slice: &Doc| {
-                    list(&slice.value, "/endpoints")
-                        .iter()
-                        .any(|one| one["conditions"]["ready"] != false)
+                    let mut endpoints = EndpointSlice::new(&slice.value).endpoints().iter();
+                    endpoints.any(|endpoint| endpoint.conditions().ready() != Some(false))
                 };
+
                 let mut is_told = false;
                 while !self.session.list(&slices).await?.objects.iter().any(is_ready) {
                     if began.elapsed() >= timeout {

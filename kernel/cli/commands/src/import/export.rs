@@ -1,10 +1,8 @@
 //! Reads and writes exports. The export of a whole cluster is larger than a file of manifests may be, so it is parsed in pieces.
 use super::item::Item;
+use crate::any_object::{SPEC, api_version_of, kind_of, metadata_of};
 use anyhow::{Context, Result, bail, ensure};
-use sampan_manifests::{
-    doc::text,
-    manifest::{self, ManifestError},
-};
+use sampan_manifests::manifest::{self, ManifestError};
 use sampan_session::atomic_file::AtomicFile;
 use serde_json::Value;
 use std::{
@@ -61,10 +59,12 @@ impl Saved {
 /// # Errors
 /// The first file that is unreadable or malformed, or that contradicts another.
 pub fn read_exports(paths: &[PathBuf]) -> Result<(Vec<Value>, Vec<String>)> {
-    let (mut objects, mut skipped) = (Objects::default(), Vec::new());
+    let mut objects = Objects::default();
+    let mut skipped = Vec::new();
     for path in paths {
         read_path(path, 0, &mut objects, &mut skipped)?;
     }
+
     ensure!(!objects.0.is_empty(), "the export has no objects");
     Ok((objects.0.into_values().map(|(_, object)| object).collect(), skipped))
 }
@@ -77,13 +77,13 @@ impl Objects {
     /// Adds the objects of a file. Where exports overlap, the newer version of an object counts.
     fn read(&mut self, file: impl Read, name: &str) -> Result<()> {
         for item in read_file(file, name)?.into_iter().map(Item::new) {
-            let key = [item.group(), item.text("/kind"), item.namespace(), item.name()].map(str::to_owned);
+            let key = [item.group(), item.any_kind(), item.namespace(), item.name()].map(str::to_owned);
             if let Some((other_file, other)) = self.0.get(&key) {
-                let uid = item.text("/metadata/uid");
-                let version = |object| text(object, "/metadata/resourceVersion").parse::<u64>().ok();
+                let uid = item.metadata().uid();
+                let version = |object| metadata_of(object).resource_version().parse::<u64>().ok();
                 let versions = version(&item.object).zip(version(other));
                 match versions.filter(|(own, other)| own != other) {
-                    Some((own, known)) if !uid.is_empty() && uid == text(other, "/metadata/uid") => {
+                    Some((own, known)) if !uid.is_empty() && uid == metadata_of(other).uid() => {
                         if own < known {
                             continue;
                         }
@@ -176,22 +176,21 @@ fn take(name: &str, text: &str, objects: &mut Vec<Value>) -> Result<(), Manifest
 
 /// Checks what all rules rely on.
 fn check(object: &Value, file: &str) -> Result<()> {
-    let (kind, name) = (text(object, "/kind"), text(object, "/metadata/name"));
-    if kind.is_empty() || name.is_empty() || text(object, "/apiVersion").is_empty() {
+    let api_version = api_version_of(object);
+    let kind = kind_of(object);
+    let metadata = metadata_of(object);
+    let name = metadata.name();
+    if kind.is_empty() || name.is_empty() || api_version.is_empty() {
         bail!(
             "{file} has an object without apiVersion, kind or metadata.name, of the kind {kind:?}: is it an export of a cluster?"
         );
     }
+
     let is_map = |value: &Value| value.is_null() || value.is_object();
-    let fields = [
-        &object["metadata"]["labels"],
-        &object["metadata"]["annotations"],
-        &object["spec"],
-    ];
-    let is_custom = sampan_api::definition::is_custom_kind(text(object, "/apiVersion"), kind);
-    let is_valid = fields[..fields.len() - usize::from(is_custom)]
-        .iter()
-        .all(|field| is_map(field));
+    let is_custom = sampan_api::definition::is_custom_kind(api_version, kind);
+    let is_valid = is_map(metadata.labels().json())
+        && is_map(metadata.annotations().json())
+        && (is_custom || is_map(&object[SPEC]));
     ensure!(
         is_valid,
         "{file}: the labels, the annotations and the spec of the {kind} {name} must be maps"
@@ -201,7 +200,9 @@ fn check(object: &Value, file: &str) -> Result<()> {
 
 /// Splits YAML into its documents, and a List as kubectl prints it into its items. Each piece comes with its first line.
 pub(super) fn pieces(text: &str) -> Vec<(usize, String)> {
-    let (mut all, mut document, mut is_in_items) = (Vec::<(usize, String)>::new(), (1, String::new()), false);
+    let mut all = Vec::<(usize, String)>::new();
+    let mut document = (1, String::new());
+    let mut is_in_items = false;
     for (line, number) in text.lines().zip(1..) {
         let is_inner = line.is_empty() || line.starts_with([' ', '#']);
         if is_in_items && let Some(first) = line.strip_prefix("- ") {

@@ -1,6 +1,6 @@
 //! Writes the manifests of an import into a folder, for a repository of GitOps.
 use super::{
-    item::{Fate, Item},
+    item::{ANNOTATIONS, Fate, Item},
     plan::{Plan, Section},
 };
 use anyhow::{Context, Result, ensure};
@@ -32,11 +32,12 @@ fn plain(name: &str) -> String {
 /// Writes each object that a person has made to `translated/NAMESPACE/KIND-NAME.yaml`, or below `unchanged`.
 pub fn write_folder(plan: &mut Plan, directory: &Path) -> Result<()> {
     let is_written = |item: &&Item| {
-        let is_of_program = !item.controller().is_null()
+        let is_of_program = item.controller().is_some()
             || item.is_finished()
             || (item.release().is_some() && item.fate == Fate::Unchanged);
         item.moves() && item.held_by.is_empty() && !is_of_program && !["Secret", "Node"].contains(&item.kind())
     };
+
     let mut count = 0;
     for item in plan.items.iter().filter(is_written) {
         let part = if item.fate == Fate::Translated {
@@ -48,10 +49,12 @@ pub fn write_folder(plan: &mut Plan, directory: &Path) -> Result<()> {
         let folder = directory
             .join(part)
             .join(namespace.unwrap_or_else(|| "_cluster".to_owned()));
+
         let mut copy = item.clone();
-        copy.remove("/metadata/annotations", |key| key == LAST_APPLIED);
+        copy.remove_where(ANNOTATIONS, |key| key == LAST_APPLIED);
         let text = format!("---\n{}", sampan_manifests::yaml::to_text(&copy.manifest())?);
-        let path = folder.join(format!("{}-{}.yaml", plain(item.text("/kind")), plain(item.name())).to_lowercase());
+        let path = folder.join(format!("{}-{}.yaml", plain(item.any_kind()), plain(item.name())).to_lowercase());
+
         // Objects whose names differ only in their group or in odd characters share a file.
         let append = || {
             fs::OpenOptions::new()
@@ -65,6 +68,7 @@ pub fn write_folder(plan: &mut Plan, directory: &Path) -> Result<()> {
             .with_context(|| format!("cannot write {}", path.display()))?;
         count += 1;
     }
+
     let message = format!(
         "Manifests in {}: {count}. The folder lacks Secrets, the objects that are held back, and those that Helm or a controller makes.",
         directory.display()

@@ -1,6 +1,7 @@
 //! The objects by which the cluster itself keeps closed what an import holds back, whoever writes to it later.
 use ipnet::IpNet;
 use network_annotations::{ingress::CLASS, nginx::config_map::BLOCKED_BY};
+use sampan_api::views::{MatchResources, ObjectMeta};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -57,7 +58,8 @@ pub fn annotation(key: &str) -> String {
 
 /// Returns an expression that holds for the Ingresses of some classes.
 pub fn has_class(classes: &BTreeSet<String>) -> String {
-    let (annotated, classes) = (annotation(CLASS), json!(classes));
+    let annotated = annotation(CLASS);
+    let classes = json!(classes);
     format!("(has(object.spec.ingressClassName) ? object.spec.ingressClassName : {annotated}) in {classes}")
 }
 
@@ -88,7 +90,8 @@ fn has_host(hosts: &BTreeSet<String>, ends: &[String]) -> String {
 }
 
 fn has_gateway(classes: &BTreeSet<String>, names: &BTreeSet<String>) -> String {
-    let (classes, names) = (json!(classes), json!(names));
+    let classes = json!(classes);
+    let names = json!(names);
     format!(
         "(has(object.spec.gatewayClassName) && object.spec.gatewayClassName in {classes}) \
          || (has(object.spec.parentRef) && object.spec.parentRef.name in {names}) \
@@ -123,9 +126,10 @@ impl Guard {
             Scope::Gateways { classes, names } => (writes_of(GATEWAY_API, &["*"]), opens(&has_gateway(classes, names))),
             Scope::Pods { namespace, selector } => {
                 let mut writes = writes_of("", &["pods"]);
-                writes["objectSelector"] = selector.clone();
+                writes[MatchResources::OBJECT_SELECTOR] = selector.clone();
                 if !namespace.is_empty() {
-                    writes["namespaceSelector"] = json!({"matchLabels": {"kubernetes.io/metadata.name": namespace}});
+                    writes[MatchResources::NAMESPACE_SELECTOR] =
+                        json!({"matchLabels": {"kubernetes.io/metadata.name": namespace}});
                 }
                 let is_new = "oldObject == null || object.metadata.?labels != oldObject.metadata.?labels";
                 (writes, is_new.to_owned())
@@ -139,7 +143,7 @@ impl Guard {
             Scope::Traffic { namespace, selector } => {
                 let spec = json!({"podSelector": selector, "policyTypes": ["Ingress", "Egress"]});
                 let mut metadata = self.metadata(&spec);
-                metadata["namespace"] = namespace.as_str().into();
+                metadata[ObjectMeta::NAMESPACE] = namespace.as_str().into();
                 return vec![
                     json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}),
                 ];
@@ -154,7 +158,7 @@ impl Guard {
         let validation = json!({"expression": format!("!({is_refused})"), "message": message, "reason": "Forbidden"});
         let spec = json!({"failurePolicy": "Fail", "matchConstraints": writes, "validations": [validation]});
         let metadata = self.metadata(&spec);
-        let binding = json!({"policyName": metadata["name"], "validationActions": ["Deny"]});
+        let binding = json!({"policyName": ObjectMeta::new(&metadata).name(), "validationActions": ["Deny"]});
         vec![
             json!({"apiVersion": ADMISSION, "kind": "ValidatingAdmissionPolicy", "metadata": metadata, "spec": spec}),
             json!({"apiVersion": ADMISSION, "kind": "ValidatingAdmissionPolicyBinding", "metadata": metadata, "spec": binding}),

@@ -1,8 +1,21 @@
 //! One object of an import, and its fate.
-use sampan_api::definition;
+use crate::any_object::{
+    METADATA, SPEC, STATUS, api_version_of, below_mut, controller_of, kind_of, metadata_of, to_text_map,
+};
+use sampan_api::{
+    definition,
+    views::{
+        ConfigMap, Container, CronJobSpec, DeploymentSpec, ObjectMeta, OwnerReference, Pod, PodTemplateSpec,
+        ServiceSpec, Shape, WrongType,
+    },
+};
 use sampan_manifests::doc::{at, list, text};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The paths of an object's labels and annotations, for [`Item::set`] and its like.
+pub const LABELS: &[&str] = &[METADATA, ObjectMeta::LABELS.name];
+pub const ANNOTATIONS: &[&str] = &[METADATA, ObjectMeta::ANNOTATIONS.name];
 
 const WORKLOADS: [&str; 8] = [
     "Pod",
@@ -86,7 +99,8 @@ pub struct Item {
 
 impl Item {
     pub fn new(object: Value) -> Self {
-        let parts = ["/kind", "/metadata/namespace", "/metadata/name"].map(|field| text(&object, field));
+        let metadata = metadata_of(&object);
+        let parts = [kind_of(&object), metadata.namespace(), metadata.name()];
         let id = Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("/");
         Item {
             id: id.to_lowercase(),
@@ -109,6 +123,7 @@ impl Item {
         Item::setting_of(&self.id, setting)
     }
 
+    /// Returns the value at a JSON pointer, or null. Pointers are for custom kinds, which have no views.
     pub fn at(&self, pointer: &str) -> &Value {
         at(&self.object, pointer)
     }
@@ -121,55 +136,89 @@ impl Item {
         list(&self.object, pointer)
     }
 
+    pub fn metadata(&self) -> ObjectMeta<'_> {
+        metadata_of(&self.object)
+    }
+
+    pub fn spec(&self) -> &Value {
+        &self.object[SPEC]
+    }
+
     pub fn name(&self) -> &str {
-        self.text("/metadata/name")
+        self.metadata().name()
     }
 
     pub fn namespace(&self) -> &str {
-        self.text("/metadata/namespace")
+        self.metadata().namespace()
+    }
+
+    pub fn api_version(&self) -> &str {
+        api_version_of(&self.object)
+    }
+
+    /// Returns the name of the kind, be it custom or not.
+    pub fn any_kind(&self) -> &str {
+        kind_of(&self.object)
     }
 
     pub fn group(&self) -> &str {
-        definition::group_of(self.text("/apiVersion"))
+        definition::group_of(self.api_version())
     }
 
     pub fn is_custom(&self) -> bool {
-        definition::is_custom_kind(self.text("/apiVersion"), self.text("/kind"))
+        definition::is_custom_kind(self.api_version(), self.any_kind())
     }
 
     /// Returns the name of a kind of Kubernetes. It is empty for a custom kind, which may have the same name.
     pub fn kind(&self) -> &str {
-        if self.is_custom() { "" } else { self.text("/kind") }
+        if self.is_custom() { "" } else { self.any_kind() }
     }
 
     /// Returns whether the object is of a custom kind.
     pub fn is(&self, group: &str, kind: &str) -> bool {
-        self.text("/kind") == kind && self.group() == group
+        self.any_kind() == kind && self.group() == group
     }
 
     pub fn label(&self, key: &str) -> &str {
-        self.at("/metadata/labels")[key].as_str().unwrap_or_default()
+        self.metadata().labels().get(key).unwrap_or_default()
     }
 
     pub fn annotation(&self, key: &str) -> &str {
-        self.at("/metadata/annotations")[key].as_str().unwrap_or_default()
+        self.metadata().annotations().get(key).unwrap_or_default()
     }
 
     pub fn annotate(&mut self, key: &str, value: &str) {
-        self.object["metadata"]["annotations"][key] = value.into();
+        self.object[METADATA][ObjectMeta::ANNOTATIONS][key] = value.into();
     }
 
-    /// Removes fields from the map at a pointer.
-    pub fn remove(&mut self, pointer: &str, is_removed: impl Fn(&str) -> bool) {
-        if let Some(Value::Object(fields)) = self.object.pointer_mut(pointer) {
+    /// Removes the field at a path.
+    pub fn remove(&mut self, path: &[&str]) {
+        if let Some((field, parent)) = path.split_last() {
+            self.remove_where(parent, |name| name == *field);
+        }
+    }
+
+    /// Removes some fields from the map at a path.
+    pub fn remove_where(&mut self, path: &[&str], is_removed: impl Fn(&str) -> bool) {
+        if let Some(Value::Object(fields)) = below_mut(&mut self.object, path) {
             fields.retain(|name, _| !is_removed(name));
         }
     }
 
-    /// Returns the reference to the object's controller, or null.
-    pub fn controller(&self) -> &Value {
-        let mut owners = self.list("/metadata/ownerReferences").iter();
-        owners.find(|owner| owner["controller"] == true).unwrap_or(&Value::Null)
+    /// Returns the settings in a ConfigMap.
+    ///
+    /// # Errors
+    /// If its data is no map.
+    pub fn settings(&self) -> Result<BTreeMap<String, String>, WrongType> {
+        let data = ConfigMap::new(&self.object).data();
+        Shape::Map(&Shape::Any)
+            .check(data.json())
+            .map_err(|wrong| wrong.within(ConfigMap::DATA))?;
+        Ok(to_text_map(data))
+    }
+
+    pub fn controller(&self) -> Option<OwnerReference<'_>> {
+        controller_of(&self.object)
     }
 
     /// Returns the namespace and the name of the Helm release that the object is a part or a record of.
@@ -191,7 +240,7 @@ impl Item {
             "Job" => ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"]
                 .into_iter()
                 .any(is_true),
-            "Pod" => sampan_api::pod_model::is_finished(self.text("/status/phase")),
+            "Pod" => sampan_api::pod_model::is_finished(Pod::new(&self.object).status().phase()),
             _ => false,
         }
     }
@@ -206,29 +255,27 @@ impl Item {
     }
 
     /// Returns the metadata and the spec of a workload's pods.
-    pub fn pod(&self) -> &Value {
+    pub fn pod(&self) -> PodTemplateSpec<'_> {
         match self.kind() {
-            "Pod" => &self.object,
-            "CronJob" => self.at("/spec/jobTemplate/spec/template"),
-            _ if self.is_workload() => self.at("/spec/template"),
-            _ => &Value::Null,
+            "Pod" => PodTemplateSpec::new(&self.object),
+            "CronJob" => CronJobSpec::new(self.spec()).job_template().spec().template(),
+            // The other workloads have their template where a Deployment has it.
+            _ if self.is_workload() => DeploymentSpec::new(self.spec()).template(),
+            _ => PodTemplateSpec::new(&Value::Null),
         }
     }
 
     /// Returns whether this Service leads to the pods of a workload.
     pub fn selects(&self, workload: &Item) -> bool {
-        let has = |(key, value): (&String, &Value)| workload.pod()["metadata"]["labels"][key] == *value;
-        let selector = self
-            .at("/spec/selector")
-            .as_object()
-            .filter(|selector| !selector.is_empty());
-        self.namespace() == workload.namespace() && selector.is_some_and(|selector| selector.iter().all(has))
+        let selector = ServiceSpec::new(self.spec()).selector();
+        let has = |key: &str| workload.pod().metadata().labels().json()[key] == selector.json()[key];
+        self.namespace() == workload.namespace() && !selector.is_empty() && selector.keys().all(has)
     }
 
-    /// Sets the field at a pointer, and makes maps of what is in the way.
-    pub fn set(&mut self, pointer: &str, value: impl Into<Value>) {
+    /// Sets the field at a path, and makes maps of what is in the way.
+    pub fn set(&mut self, path: &[&str], value: impl Into<Value>) {
         let mut place = &mut self.object;
-        for name in pointer.split('/').skip(1) {
+        for name in path {
             if !place.is_object() {
                 *place = json!({});
             }
@@ -237,21 +284,26 @@ impl Item {
         *place = value.into();
     }
 
-    pub fn containers(&self) -> impl Iterator<Item = &Value> {
-        list(self.pod(), "/spec/containers")
-            .iter()
-            .chain(list(self.pod(), "/spec/initContainers"))
+    pub fn containers(&self) -> impl Iterator<Item = Container<'_>> {
+        let spec = self.pod().spec();
+        spec.containers().iter().chain(spec.init_containers())
     }
 
     /// Returns the object without what only the old cluster can have set.
     pub fn manifest(&self) -> Value {
         let fields = self.object.as_object().into_iter().flatten();
-        let own = fields.filter(|(name, _)| !["metadata", "status"].contains(&name.as_str()));
+        let own = fields.filter(|(name, _)| ![METADATA, STATUS].contains(&name.as_str()));
         let mut manifest: Value = own.map(|(name, value)| (name, value.clone())).collect();
-        for field in ["name", "namespace", "labels", "annotations"] {
-            let value = &self.object["metadata"][field];
+
+        for field in [
+            ObjectMeta::NAME.name,
+            ObjectMeta::NAMESPACE.name,
+            ObjectMeta::LABELS.name,
+            ObjectMeta::ANNOTATIONS.name,
+        ] {
+            let value = &self.object[METADATA][field];
             if !value.is_null() && *value != json!({}) {
-                manifest["metadata"][field] = value.clone();
+                manifest[METADATA][field] = value.clone();
             }
         }
         manifest

@@ -4,7 +4,7 @@ use super::{
     item::{Fate, Item, Mode, Outcome},
 };
 use ipnet::IpNet;
-use sampan_manifests::doc::text;
+use sampan_api::views::{OwnerReference, WrongType};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -101,8 +101,9 @@ impl Plan {
 
     fn push(&mut self, item: Item) -> usize {
         let at = self.items.len();
-        if !item.text("/metadata/uid").is_empty() {
-            self.by_uid.insert(item.text("/metadata/uid").to_owned(), at);
+        let uid = item.metadata().uid();
+        if !uid.is_empty() {
+            self.by_uid.insert(uid.to_owned(), at);
         }
         if !item.is_custom() || !self.by_id.contains_key(&item.id) {
             self.by_id.insert(item.id.clone(), at);
@@ -140,8 +141,8 @@ impl Plan {
     }
 
     /// Returns the position of the object that an owner reference names.
-    pub fn owner(&self, reference: &Value) -> Option<usize> {
-        self.by_uid.get(text(reference, "/uid")).copied()
+    pub fn owner(&self, reference: Option<OwnerReference<'_>>) -> Option<usize> {
+        self.by_uid.get(reference?.uid()).copied()
     }
 
     /// Returns whether the source is a whole cluster, so that what it lacks does not exist.
@@ -234,8 +235,11 @@ impl Plan {
     /// Lets the cluster close what a cause could affect, unless the user has accepted it.
     pub fn guard(&mut self, cause: &str, message: &str, scope: Scope) {
         if !self.is_accepted(cause) {
-            let (cause, message) = (cause.to_owned(), message.to_owned());
-            self.guards.push(Guard { cause, message, scope });
+            self.guards.push(Guard {
+                cause: cause.to_owned(),
+                message: message.to_owned(),
+                scope,
+            });
         }
     }
 
@@ -244,8 +248,16 @@ impl Plan {
         let workloads = self.workloads(|workload| namespace.is_empty() || workload.namespace() == namespace);
         self.hold_as(cause, &workloads, message, next);
 
-        let (namespace, selector) = (namespace.to_owned(), json!({}));
+        let namespace = namespace.to_owned();
+        let selector = json!({});
         self.guard(cause, message, Scope::Pods { namespace, selector });
+    }
+
+    /// Holds back all workloads because of an object that the rules read, and that no validation sees afterwards.
+    pub fn hold_unreadable(&mut self, at: usize, wrong: &WrongType) {
+        let cause = self.items[at].setting("types");
+        let message = format!("The import cannot read this object, which may restrict all pods: {wrong}.");
+        self.hold_pods(&cause, "", &message, "Correct it in the export.");
     }
 
     /// Returns whether all of the user's objects move, apart from what the user has accepted.

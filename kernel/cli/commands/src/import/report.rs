@@ -119,6 +119,7 @@ pub fn report_text(plan: &Plan, is_wide: bool) -> String {
         of_source().count(),
         counts(of_source().map(fate))
     )];
+
     let is_applied = plan.is_applied;
     if !is_applied {
         lines.extend([
@@ -128,10 +129,11 @@ pub fn report_text(plan: &Plan, is_wide: bool) -> String {
         ]);
     }
     if !unchanged.is_empty() {
-        let kinds = counts(unchanged.iter().map(|item| item.text("/kind")));
+        let kinds = counts(unchanged.iter().map(|item| item.any_kind()));
         lines.extend([String::new(), "Moves unchanged:".to_owned(), format!("  {kinds}")]);
         lines.extend(is_wide.then(|| format!("  {}", named(unchanged.iter().map(|item| &item.id), true))));
     }
+
     let mut section = None;
     for (finding, ids) in &plan.findings {
         if section.replace(finding.section) != Some(finding.section) {
@@ -152,6 +154,7 @@ pub fn report_text(plan: &Plan, is_wide: bool) -> String {
                 .then(|| format!("    Accept:  {}", accept_flag(ids))),
         );
     }
+
     lines.push(String::new());
     lines.push(summary(plan));
     lines.iter().map(|line| printable(line) + "\n").collect()
@@ -159,7 +162,7 @@ pub fn report_text(plan: &Plan, is_wide: bool) -> String {
 
 pub fn report_json(plan: &Plan) -> Value {
     let object = |item: &Item| {
-        json!({"id": item.id, "apiVersion": item.at("/apiVersion"), "fate": fate(item), "added": item.is_added,
+        json!({"id": item.id, "apiVersion": item.api_version(), "fate": fate(item), "added": item.is_added,
             "heldBy": item.held_by, "outcome": item.outcome.map(outcome)})
     };
     let findings = plan.findings.iter().map(|(finding, ids)| {

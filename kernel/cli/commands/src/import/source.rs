@@ -1,8 +1,12 @@
 //! Reads all objects of a cluster through Kubernetes' API.
-use crate::kube_api::Client;
+use crate::{
+    any_object::{API_VERSION, KIND},
+    kube_api::Client,
+};
 use anyhow::{Context, Result, ensure};
 use federation_model::api_path;
 use futures::{StreamExt, TryStreamExt, stream};
+use sampan_api::views::{APIService, APIServiceSpec, CustomResourceDefinition, CustomResourceDefinitionSpec};
 use sampan_manifests::doc::{list, text};
 use sampan_output::progress;
 use serde_json::Value;
@@ -42,9 +46,41 @@ impl Source {
         objects.retain(Value::is_object);
         // The items of a list of a built-in kind lack these.
         for object in &mut objects {
-            (object["apiVersion"], object["kind"]) = (api_version.as_str().into(), kind.as_str().into());
+            object[API_VERSION] = api_version.as_str().into();
+            object[KIND] = kind.as_str().into();
         }
         Ok(objects)
+    }
+
+    /// Returns the resources that can be listed, in the preferred version of each group, apart from some groups.
+    async fn discover(&self, groups: &Value, skipped_groups: &HashSet<&str>) -> Result<Vec<Resource>> {
+        let mut versions = vec!["v1"];
+        for group in list(groups, "/groups") {
+            if !skipped_groups.contains(text(group, "/name")) {
+                versions.push(text(group, "/preferredVersion/groupVersion"));
+                versions.extend(
+                    list(group, "/versions")
+                        .iter()
+                        .map(|version| text(version, "/groupVersion")),
+                );
+            }
+        }
+
+        let mut resources = BTreeMap::new();
+        let mut seen = HashSet::new();
+        for version in versions.into_iter().filter(|version| seen.insert(*version)) {
+            let group = sampan_api::definition::group_of(version);
+            for resource in list(&self.get(&api_path(version)).await?, "/resources") {
+                let plural = text(resource, "/name");
+                let is_read =
+                    ["customresourcedefinitions", "apiservices"].contains(&plural) || group == "metrics.k8s.io";
+                if !plural.contains('/') && !is_read && list(resource, "/verbs").iter().any(|verb| verb == "list") {
+                    let entry = resources.entry((group, plural.to_owned()));
+                    entry.or_insert_with(|| Resource::new(version, plural, text(resource, "/kind")));
+                }
+            }
+        }
+        Ok(resources.into_values().collect())
     }
 }
 
@@ -64,18 +100,21 @@ impl Resource {
     }
 
     /// Returns the version of a custom kind that is stored, since the others may need a webhook that does not run yet.
-    fn of_definition(definition: &Value) -> Option<Self> {
-        let served = list(definition, "/spec/versions")
+    fn of_definition(definition: CustomResourceDefinitionSpec<'_>) -> Option<Self> {
+        let served = definition.versions().iter().filter(|version| version.served());
+        let version = served.max_by_key(|version| version.storage())?;
+
+        let api_version = format!("{}/{}", definition.group(), version.name());
+        let names = definition.names();
+        Some(Resource::new(&api_version, names.plural(), names.kind()))
+    }
+
+    fn is_skipped(&self) -> bool {
+        let is_known_group = ["cilium.io/", "events.k8s.io/"]
             .iter()
-            .filter(|version| version["served"] == true);
-        let version = served.max_by_key(|version| version["storage"] == true)?;
-        let field = |pointer| text(definition, pointer);
-        let api_version = format!("{}/{}", field("/spec/group"), text(version, "/name"));
-        Some(Resource::new(
-            &api_version,
-            field("/spec/names/plural"),
-            field("/spec/names/kind"),
-        ))
+            .any(|group| self.api_version.starts_with(group));
+        let is_foreign = sampan_api::definition::is_custom_kind(&self.api_version, &self.kind) && !is_known_group;
+        SKIPPED.contains(&self.plural.as_str()) && !is_foreign
     }
 }
 
@@ -84,7 +123,9 @@ impl Resource {
 /// # Errors
 /// If any resource cannot be listed: a restriction might be among its objects.
 pub async fn read_cluster(client: Client) -> Result<Vec<Value>> {
-    let (source, spinner) = (Source(client), progress::spinner("reading the cluster"));
+    let source = Source(client);
+    let spinner = progress::spinner("reading the cluster");
+
     let groups = source.get("/apis").await?;
     let definitions = Resource::new(
         "apiextensions.k8s.io/v1",
@@ -95,45 +136,19 @@ pub async fn read_cluster(client: Client) -> Result<Vec<Value>> {
     let services = source
         .list(&Resource::new("apiregistration.k8s.io/v1", "apiservices", "APIService"))
         .await?;
-    let extensions = services.iter().filter(|service| service["spec"]["service"].is_object());
-    let others = HashSet::<_>::from_iter(extensions.chain(&definitions).map(|one| text(one, "/spec/group")));
-    let mut versions = vec!["v1"];
-    for group in list(&groups, "/groups")
+
+    let extensions = services.iter().map(|service| APIService::new(service).spec());
+    let extensions = extensions.filter(|extension| extension.service().json().is_object());
+    let custom = definitions
         .iter()
-        .filter(|group| !others.contains(text(group, "/name")))
-    {
-        versions.push(text(group, "/preferredVersion/groupVersion"));
-        versions.extend(
-            list(group, "/versions")
-                .iter()
-                .map(|version| text(version, "/groupVersion")),
-        );
-    }
-    let (mut resources, mut seen) = (BTreeMap::new(), HashSet::new());
-    for version in versions.into_iter().filter(|version| seen.insert(*version)) {
-        for resource in list(&source.get(&api_path(version)).await?, "/resources") {
-            let (plural, group) = (text(resource, "/name"), sampan_api::definition::group_of(version));
-            let is_read = ["customresourcedefinitions", "apiservices"].contains(&plural) || group == "metrics.k8s.io";
-            if !plural.contains('/') && !is_read && list(resource, "/verbs").iter().any(|verb| verb == "list") {
-                let entry = resources.entry((group, plural.to_owned()));
-                entry.or_insert_with(|| Resource::new(version, plural, text(resource, "/kind")));
-            }
-        }
-    }
-    let custom = definitions.iter().filter_map(Resource::of_definition);
-    let is_skipped = |resource: &Resource| {
-        let is_foreign = sampan_api::definition::is_custom_kind(&resource.api_version, &resource.kind)
-            && !["cilium.io/", "events.k8s.io/"]
-                .iter()
-                .any(|group| resource.api_version.starts_with(group));
-        SKIPPED.contains(&resource.plural.as_str()) && !is_foreign
-    };
-    let resources = Vec::from_iter(
-        resources
-            .into_values()
-            .chain(custom)
-            .filter(|resource| !is_skipped(resource)),
-    );
+        .map(|definition| CustomResourceDefinition::new(definition).spec());
+    let custom_groups = custom.clone().map(CustomResourceDefinitionSpec::group);
+    let other_groups = extensions.map(APIServiceSpec::group).chain(custom_groups).collect();
+
+    let mut resources = source.discover(&groups, &other_groups).await?;
+    resources.extend(custom.filter_map(Resource::of_definition));
+    resources.retain(|resource| !resource.is_skipped());
+
     let lists = stream::iter(resources.iter().enumerate()).map(async |(at, resource)| {
         spinner.set_message(format!(
             "reading {} ({} of {})",
@@ -145,6 +160,7 @@ pub async fn read_cluster(client: Client) -> Result<Vec<Value>> {
     });
     let objects = lists.buffered(CONCURRENT_LISTS).try_concat().await;
     spinner.finish_and_clear();
+
     let mut objects = objects?;
     objects.extend(definitions.into_iter().chain(services));
     ensure!(!objects.is_empty(), "{} has no objects", source.0.endpoint.url);

@@ -1,5 +1,6 @@
 //! Tests of the rules, from objects to the plan, and of the parser.
 mod holds;
+mod types;
 
 use super::{
     Keep, Options, Plan, export,

@@ -1,19 +1,19 @@
 //! Lets Services keep their addresses in a cluster with another range.
 use crate::import::{item::Mode, plan::Plan, rules};
 use anyhow::Result;
-use sampan_api::{pod_model::cidr, rpc::Selection};
-use sampan_manifests::doc::list;
+use sampan_api::{pod_model::cidr, rpc::Selection, views::ServiceCIDR};
 use sampan_session::Session;
 use serde_json::json;
 
 /// Adds a ServiceCIDR if the cluster was installed with another range than the source.
 pub async fn keep(plan: &mut Plan, session: &Session) -> Result<()> {
-    let known = session
-        .list(&Selection::of("servicecidrs.networking.k8s.io"))
-        .await?
-        .objects;
-    let known = known.iter().flat_map(|range| list(&range.value, "/spec/cidrs"));
-    let known = Vec::from_iter(known.filter_map(|range| cidr::parse(range.as_str()?)));
+    let known = session.list(&Selection::of("servicecidrs.networking.k8s.io")).await?;
+    let known = known
+        .objects
+        .iter()
+        .flat_map(|range| ServiceCIDR::new(&range.value).spec().cidrs());
+    let known = Vec::from_iter(known.filter_map(cidr::parse));
+
     let addresses = rules::service_addresses(plan);
     let outside = Vec::from_iter(
         addresses
@@ -25,6 +25,7 @@ pub async fn keep(plan: &mut Plan, session: &Session) -> Result<()> {
         .iter()
         .filter(|range| outside.iter().any(|address| range.contains(*address)));
     let needed = Vec::from_iter(needed.map(ToString::to_string));
+
     if !needed.is_empty() {
         let range = json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "imported"}, "spec": {"cidrs": needed}});
         let at = plan.add(range, Mode::Create);

@@ -1,14 +1,17 @@
 //! Brings the cluster's guards in line with a plan, and closes the routes that it had before they were held back.
 use super::write;
-use crate::import::{
-    guard::{CAUSE, CLOSED, GATEWAY_API, Guard, LABEL},
-    item::Item,
-    plan::{Plan, Section},
+use crate::{
+    any_object::{kind_of, metadata_of},
+    import::{
+        guard::{CAUSE, CLOSED, GATEWAY_API, Guard, LABEL},
+        item::Item,
+        plan::{Plan, Section},
+    },
 };
 use anyhow::{Context, Result};
 use network_annotations::nginx::config_map::BLOCKED_BY;
 use sampan_api::rpc::{DeleteRequest, Selection};
-use sampan_manifests::doc::{Doc, text};
+use sampan_manifests::doc::Doc;
 use sampan_session::{Session, WriteOptions, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -31,11 +34,11 @@ pub async fn stored(session: &Session) -> Result<Vec<Doc>> {
 }
 
 pub fn cause(guard: &Doc) -> &str {
-    guard.at("/metadata/annotations")[CAUSE].as_str().unwrap_or_default()
+    metadata_of(&guard.value).annotations().get(CAUSE).unwrap_or_default()
 }
 
 fn identity(object: &Value) -> [String; 2] {
-    ["/metadata/name", "/kind"].map(|field| text(object, field).to_owned())
+    [metadata_of(object).name(), kind_of(object)].map(str::to_owned)
 }
 
 /// Creates the guards of a plan, and then removes those whose cause is accepted or mended.
@@ -48,7 +51,7 @@ pub async fn update(plan: &mut Plan, session: &Session) -> Result<()> {
     for object in missing.values() {
         match session.create(object, WriteOptions::default()).await {
             // A namespace that does not exist has no pods to cut off.
-            Err(error) if object["kind"] == "NetworkPolicy" && failure::is_not_found(&error) => {}
+            Err(error) if kind_of(object) == "NetworkPolicy" && failure::is_not_found(&error) => {}
             created => drop(created.context("cannot keep closed what is held back, so the import has stopped")?),
         }
     }
@@ -98,7 +101,7 @@ async fn close(item: &Item, session: &Session) -> Result<bool> {
     };
 
     let is_route = item.kind() == "Ingress" || (item.group() == GATEWAY_API && !item.namespace().is_empty());
-    if is_route && stored.at("/metadata/annotations")[BLOCKED_BY].is_null() {
+    if is_route && metadata_of(&stored.value).annotations().json()[BLOCKED_BY].is_null() {
         let patch = json!({"metadata": {"annotations": {BLOCKED_BY: CLOSED}}});
         let closed = session.merge(&key, &patch, 0).await;
         closed.with_context(|| format!("cannot close {}, which is held back", item.id))?;

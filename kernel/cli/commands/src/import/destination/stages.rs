@@ -3,7 +3,9 @@ use crate::import::{
     item::{Item, Mode},
     plan::Plan,
 };
-use sampan_manifests::doc::text;
+use sampan_api::views::{
+    APIServiceSpec, CustomResourceDefinitionSpec, ServiceReference, ServiceSpec, ValidatingWebhookConfiguration,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,23 +37,22 @@ pub enum Stage {
 
 /// Returns the namespaces and names of the Services that the API server calls for an object.
 pub fn services_of(item: &Item) -> BTreeSet<(String, String)> {
-    let webhooks = item
-        .list("/webhooks")
-        .iter()
-        .map(|webhook| &webhook["clientConfig"]["service"]);
-    let others = match item.kind() {
-        "APIService" => Some(item.at("/spec/service")),
-        "CustomResourceDefinition" => Some(item.at("/spec/conversion/webhook/clientConfig/service")),
+    let webhooks = ValidatingWebhookConfiguration::new(&item.object).webhooks().iter();
+    let webhooks = webhooks.map(|webhook| webhook.client_config().service().json());
+    let other = match item.kind() {
+        "APIService" => Some(APIServiceSpec::new(item.spec()).service().json()),
+        "CustomResourceDefinition" => {
+            let webhook = CustomResourceDefinitionSpec::new(item.spec()).conversion().webhook();
+            Some(webhook.client_config().service().json())
+        }
         _ => None,
     };
-    let services = webhooks.chain(others).filter(|service| service.is_object());
+
+    // The references of all these kinds have the same fields.
+    let services = webhooks.chain(other).filter(|service| service.is_object());
     services
-        .map(|service| {
-            (
-                text(service, "/namespace").to_owned(),
-                text(service, "/name").to_owned(),
-            )
-        })
+        .map(ServiceReference::new)
+        .map(|service| (service.namespace().to_owned(), service.name().to_owned()))
         .collect()
 }
 
@@ -70,9 +71,9 @@ fn stage(item: &Item) -> Stage {
         | "IngressClass" => Stage::Foundations,
         "ServiceAccount" | "NetworkPolicy" | "Role" | "ClusterRole" => Stage::Accounts,
         "PersistentVolume" => Stage::Volumes,
-        "Service" if !item.text("/spec/clusterIP").is_empty() => Stage::FixedServices,
+        "Service" if !ServiceSpec::new(item.spec()).cluster_ip().is_empty() => Stage::FixedServices,
         "Ingress" => Stage::Routes,
-        "" if item.group() == "gateway.networking.k8s.io" && item.text("/kind").ends_with("Route") => Stage::Routes,
+        "" if item.group() == "gateway.networking.k8s.io" && item.any_kind().ends_with("Route") => Stage::Routes,
         "" => Stage::Custom,
         // These stand for the settings of an ingress controller, which no route may be served without.
         kind if kind.contains("AdmissionPolicy") && item.is_added => Stage::Foundations,
@@ -96,6 +97,7 @@ pub fn of(plan: &Plan) -> BTreeMap<Stage, Vec<usize>> {
                 .unwrap_or_default(),
         );
     }
+
     let mut stages = BTreeMap::from([(Stage::Guards, Vec::new())]);
     for at in plan.select(Item::moves) {
         let is_ahead = plan.items[at].mode == Mode::BeforeOwner;
@@ -107,8 +109,9 @@ pub fn of(plan: &Plan) -> BTreeMap<Stage, Vec<usize>> {
         };
         stages.entry(stage).or_default().push(at);
     }
+
     if let Some(routes) = stages.get_mut(&Stage::Routes) {
-        routes.sort_by_key(|at| plan.items[*at].text("/metadata/creationTimestamp"));
+        routes.sort_by_key(|at| plan.items[*at].metadata().creation_timestamp().unwrap_or_default());
     }
     stages
 }

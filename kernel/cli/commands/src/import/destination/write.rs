@@ -1,15 +1,18 @@
 //! Writes one object of an import, unless the cluster has it already.
-use crate::import::{
-    compare,
-    item::{Item, Mode, Outcome},
+use crate::{
+    any_object::{METADATA, STATUS, metadata_of},
+    import::{
+        compare,
+        item::{Item, Mode, Outcome},
+    },
 };
 use anyhow::{Context, Result};
 use network_annotations::nginx::config_map::BLOCKED_BY;
-use sampan_api::{Key, Reason, rpc};
-use sampan_manifests::{
-    custom_kinds,
-    doc::{Doc, list},
+use sampan_api::{
+    Key, Reason, rpc,
+    views::{Condition, JobStatus, List, ObjectMeta, OwnerReference},
 };
+use sampan_manifests::{custom_kinds, doc::Doc};
 use sampan_session::{Session, WriteOptions, failure};
 use serde_json::{Value, json};
 
@@ -26,15 +29,16 @@ pub struct Written {
 }
 
 pub fn key(item: &Item) -> Result<Key> {
-    let kind = custom_kinds::of_manifest(item.text("/apiVersion"), item.text("/kind"))?;
+    let kind = custom_kinds::of_manifest(item.api_version(), item.any_kind())?;
     Ok(Key::new(kind.resource, item.namespace(), item.name()))
 }
 
 fn lacked(owners: Vec<Value>, stored: &Doc) -> Vec<Value> {
-    let known = list(&stored.value, "/metadata/ownerReferences");
+    let known = metadata_of(&stored.value).owner_references();
+    let is_known = |owner: OwnerReference<'_>| known.iter().any(|one| one.uid() == owner.uid());
     owners
         .into_iter()
-        .filter(|owner| !known.iter().any(|one| one["uid"] == owner["uid"]))
+        .filter(|owner| !is_known(OwnerReference::new(owner)))
         .collect()
 }
 
@@ -57,6 +61,7 @@ pub async fn item(
     if stored.is_none() && is_dry {
         return Ok(written);
     }
+
     if stored.is_none() && item.mode != Mode::Patch {
         let manager = managers(item).map_or("", |_| MANAGER);
         match session
@@ -67,10 +72,13 @@ pub async fn item(
             Err(error) if failure::reason(&error) == Some(Reason::AlreadyExists) => stored = session.find(&key).await?,
             Err(error) => return Err(error),
             Ok(created) => {
-                (stored, written.outcome, written.warnings) = (created.object, Outcome::Created, created.warnings)
+                stored = created.object;
+                written.outcome = Outcome::Created;
+                written.warnings = created.warnings;
             }
         }
     }
+
     let stored = stored.context("the cluster does not have it")?;
     if written.outcome != Outcome::Created {
         (written.outcome, written.warnings) = update(item, &stored, overwrites && !is_dry, session).await?;
@@ -79,6 +87,7 @@ pub async fn item(
         copy_status(item, &stored, session).await?;
         copy_managers(item, &stored, session).await?;
     }
+
     stored.uid().clone_into(&mut written.uid);
     written.lacks_owners = !lacked(owners, &stored).is_empty();
     Ok(written)
@@ -87,23 +96,22 @@ pub async fn item(
 fn whole(item: &Item, owners: &[Value]) -> Value {
     let mut object = item.manifest();
     if !owners.is_empty() {
-        object["metadata"]["ownerReferences"] = owners.into();
+        object[METADATA][ObjectMeta::OWNER_REFERENCES] = owners.into();
     }
     object
 }
 
 /// Returns the field managers of an object, if any of them uses server-side apply.
 fn managers(item: &Item) -> Option<Vec<&Value>> {
-    let all = item.list("/metadata/managedFields").iter();
+    let all = List::<&Value>::new(item.metadata().managed_fields()).iter();
     let all = Vec::from_iter(all.filter(|entry| entry["subresource"] != "status"));
     all.iter().any(|entry| entry["operation"] == "Apply").then_some(all)
 }
 
 /// Gives the fields back to their managers, so that Helm and others go on without conflicts. A creation cannot name them.
 async fn copy_managers(item: &Item, stored: &Doc, session: &Session) -> Result<()> {
-    let is_new = list(&stored.value, "/metadata/managedFields")
-        .iter()
-        .any(|entry| entry["manager"] == MANAGER);
+    let entries = List::<&Value>::new(metadata_of(&stored.value).managed_fields());
+    let is_new = entries.iter().any(|entry| entry["manager"] == MANAGER);
     if let Some(managers) = managers(item).filter(|_| is_new) {
         let patch = json!({"metadata": {"managedFields": managers}});
         session
@@ -121,7 +129,9 @@ async fn update(item: &Item, stored: &Doc, overwrites: bool, session: &Session) 
         Mode::Complete => compare::missing(&item.manifest(), &stored.value),
         Mode::Create | Mode::BeforeOwner => Value::Null,
     };
-    let (mut outcome, mut stored) = (Outcome::Existed, stored.clone());
+
+    let mut outcome = Outcome::Existed;
+    let mut stored = stored.clone();
     if !patch.is_null() {
         let merged = session.merge(&stored.key(), &patch, 0).await?;
         if merged.outcome != rpc::write_response::Outcome::Unchanged {
@@ -204,33 +214,16 @@ pub async fn has_arrived(item: &Item, session: &Session) -> Result<bool> {
 async fn copy_status(item: &Item, stored: &Doc, session: &Session) -> Result<()> {
     let is_wanted = match item.kind() {
         "Job" => item.is_finished() && !Item::new(stored.value.clone()).is_finished(),
-        "" => item.group() != "gateway.networking.k8s.io" && stored.at("/status").is_null(),
+        "" => item.group() != "gateway.networking.k8s.io" && stored.value[STATUS].is_null(),
         _ => false,
     };
-    let mut status = item.at("/status").clone();
+    let mut status = item.object[STATUS].clone();
     if !is_wanted || !status.is_object() {
         return Ok(());
     }
-    // Generations begin anew. A status that was behind its object stays so.
-    let renumber = |holder: &mut Value| {
-        if let Some(observed) = holder
-            .get_mut("observedGeneration")
-            .filter(|observed| observed.is_number())
-        {
-            *observed = if observed == item.at("/metadata/generation") {
-                stored.at("/metadata/generation").clone()
-            } else {
-                0.into()
-            };
-        }
-    };
-    renumber(&mut status);
-    status
-        .get_mut("conditions")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
-        .for_each(renumber);
+
+    renumber_generations(&mut status, item.metadata(), metadata_of(&stored.value));
+
     let mut request = rpc::PatchRequest {
         key: Some((&stored.key()).into()),
         r#type: rpc::PatchType::Merge.into(),
@@ -250,6 +243,21 @@ async fn copy_status(item: &Item, stored: &Doc, session: &Session) -> Result<()>
     .context("cannot copy its status")
 }
 
+/// Generations begin anew in the new cluster. A status that was behind its object stays so.
+fn renumber_generations(status: &mut Value, old: ObjectMeta<'_>, new: ObjectMeta<'_>) {
+    let renumber = |holder: &mut Value| {
+        let observed = holder.get_mut(Condition::OBSERVED_GENERATION.name);
+        if let Some(observed) = observed.filter(|observed| observed.is_number()) {
+            let is_current = *observed == old.json()[ObjectMeta::GENERATION];
+            *observed = if is_current { new.generation() } else { 0 }.into();
+        }
+    };
+
+    renumber(status);
+    let conditions = status.get_mut(JobStatus::CONDITIONS.name).and_then(Value::as_array_mut);
+    conditions.into_iter().flatten().for_each(renumber);
+}
+
 /// Adds the owners that an existing object lacks.
 pub async fn owners(item: &Item, owners: Vec<Value>, session: &Session) -> Result<()> {
     let key = key(item)?;
@@ -259,7 +267,8 @@ pub async fn owners(item: &Item, owners: Vec<Value>, session: &Session) -> Resul
         if lacked.is_empty() {
             return Ok(());
         }
-        let all = [list(&stored.value, "/metadata/ownerReferences"), &lacked].concat();
+
+        let all = [metadata_of(&stored.value).owner_references().as_slice(), &lacked].concat();
         match session
             .merge(&key, &json!({"metadata": {"ownerReferences": all}}), stored.revision())
             .await

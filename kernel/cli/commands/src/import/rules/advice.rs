@@ -1,6 +1,6 @@
 //! Names the settings that well-known programs need on Sampan.
 use crate::import::plan::{Plan, Section};
-use sampan_manifests::doc::{list, text};
+use sampan_api::views::Container;
 
 const MONITORING_VALUES: &str = "Upgrade the release with these values:
 kubeScheduler: {enabled: false}
@@ -31,15 +31,12 @@ pub fn give(plan: &mut Plan) {
 
 fn workload(plan: &mut Plan, at: usize) {
     let item = plan.items[at].clone();
-    let has_image = |part: &str| {
-        item.containers()
-            .any(|container| text(container, "/image").contains(part))
-    };
+    let has_image = |part: &str| item.containers().any(|container| container.image().contains(part));
     let has_variable = |name: &str| {
-        item.containers()
-            .flat_map(|container| list(container, "/env"))
-            .any(|variable| variable["name"] == name)
+        let mut variables = item.containers().flat_map(Container::env);
+        variables.any(|variable| variable.name() == name)
     };
+
     if item.name() == "longhorn-driver-deployer" && !has_variable("KUBELET_ROOT_DIR") {
         let message = "Longhorn looks for a kubelet's process, finds none, and deploys no CSI driver. Longhorn has not been run on Sampan.";
         plan.note(
@@ -49,11 +46,13 @@ fn workload(plan: &mut Plan, at: usize) {
             "Upgrade its release with --set csi.kubeletRootDir=/var/lib/kubelet.",
         );
     }
-    let uses_gpus = has_image("nvidia/k8s-device-plugin")
-        || item
-            .containers()
-            .any(|container| !container["resources"]["limits"]["nvidia.com/gpu"].is_null());
-    if uses_gpus && text(item.pod(), "/spec/runtimeClassName") != "nvidia" {
+
+    let asks_for_gpus = |container: Container<'_>| {
+        let limit = container.resources().limits().get("nvidia.com/gpu");
+        limit.is_some_and(|limit| !limit.is_null())
+    };
+    let uses_gpus = has_image("nvidia/k8s-device-plugin") || item.containers().any(asks_for_gpus);
+    if uses_gpus && item.pod().spec().runtime_class_name() != Some("nvidia") {
         let message = "A pod gets NVIDIA's GPUs only through the RuntimeClass `nvidia`, which is never the default. No real GPU has been tried.";
         plan.note(
             Section::Attention,
@@ -62,7 +61,8 @@ fn workload(plan: &mut Plan, at: usize) {
             "Set runtimeClassName: nvidia, and install nvidia-container-toolkit-base: see docs/reference/devices.md.",
         );
     }
-    if !item.pod()["metadata"]["annotations"]["k8s.v1.cni.cncf.io/networks"].is_null() {
+
+    if !item.pod().metadata().annotations().json()["k8s.v1.cni.cncf.io/networks"].is_null() {
         plan.note(
             Section::WillNotWork,
             at,

@@ -24,7 +24,8 @@ pub struct Argument {
 
 /// Reads `--name=value`, `--name value`, and `--name`, whose value is `true`.
 pub fn arguments<'a>(words: impl Iterator<Item = &'a str>) -> Vec<Argument> {
-    let (mut words, mut all) = (words.peekable(), Vec::new());
+    let mut words = words.peekable();
+    let mut all = Vec::new();
     while let Some(word) = words.next() {
         let (name, value) = word.split_once('=').unwrap_or_else(|| {
             let value = words.next_if(|next| word.starts_with('-') && !next.starts_with('-'));

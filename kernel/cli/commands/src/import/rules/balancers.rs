@@ -1,9 +1,13 @@
 //! Turns Cilium's pools into those of the plugin `load-balancer`, and lets each Service keep its external address.
-use crate::import::{
-    guard::Scope,
-    item::{Item, Mode},
-    plan::{Plan, Section},
+use crate::{
+    any_object::SPEC,
+    import::{
+        guard::Scope,
+        item::{Item, Mode},
+        plan::{Plan, Section},
+    },
 };
+use sampan_api::views::{LoadBalancerIngress, Node, NodeAddress, Service, ServiceSpec};
 use sampan_manifests::doc::text;
 use serde_json::{Map, Value, json};
 
@@ -12,19 +16,15 @@ const REQUESTS: [&str; 3] = ["lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips", "s
 /// Returns the external addresses of a Service that are not those of nodes.
 pub fn pool_addresses(plan: &Plan, service: &Item) -> Vec<String> {
     let nodes = plan.items.iter().filter(|item| item.kind() == "Node");
-    let of_nodes = Vec::from_iter(
-        nodes
-            .flat_map(|node| node.list("/status/addresses"))
-            .map(|address| text(address, "/address")),
-    );
+    let of_nodes = nodes.flat_map(|node| Node::new(&node.object).status().addresses());
+    let of_nodes = Vec::from_iter(of_nodes.map(NodeAddress::address));
     let has_pools = plan
         .items
         .iter()
         .any(|item| is_pool(item) || item.is("metallb.io", "IPAddressPool") || item.name().contains("kube-vip"));
-    let addresses = service
-        .list("/status/loadBalancer/ingress")
-        .iter()
-        .filter_map(|entry| entry["ip"].as_str());
+
+    let entries = Service::new(&service.object).status().load_balancer().ingress();
+    let addresses = entries.iter().map(LoadBalancerIngress::ip).filter(|ip| !ip.is_empty());
     addresses
         .filter(|address| has_pools && !of_nodes.contains(address))
         .map(str::to_owned)
@@ -56,7 +56,8 @@ fn is_for_all(selector: &Value) -> bool {
 
 pub fn apply(plan: &mut Plan) {
     let announcements = plan.select(|item| item.is("cilium.io", "CiliumL2AnnouncementPolicy"));
-    let (mut config, pools) = (Map::new(), plan.select(is_pool));
+    let pools = plan.select(is_pool);
+    let mut config = Map::new();
     for at in &pools {
         let translated = pool(&plan.items[*at], !announcements.is_empty());
         if translated["autoAssign"] == false {
@@ -71,16 +72,19 @@ pub fn apply(plan: &mut Plan) {
         config.entry("pools").or_insert(json!({}))[plan.items[*at].name()] = translated;
         plan.translated(*at, "The pool becomes one of the plugin `load-balancer`.", "");
     }
-    let balancers =
-        plan.select(|item| item.moves() && item.kind() == "Service" && item.text("/spec/type") == "LoadBalancer");
+
+    let balancers = plan.select(|item| {
+        item.moves() && item.kind() == "Service" && ServiceSpec::new(item.spec()).type_() == "LoadBalancer"
+    });
     judge_announcements(plan, &announcements, &balancers);
-    for at in plan.select(|item| item.group() == "cilium.io" && item.text("/kind").starts_with("CiliumBGP")) {
+    for at in plan.select(|item| item.group() == "cilium.io" && item.any_kind().starts_with("CiliumBGP")) {
         plan.fails(
             at,
             "Sampan does not speak BGP.",
             "Route the pools to the nodes, or install MetalLB.",
         );
     }
+
     if plan
         .items
         .iter()
@@ -91,6 +95,7 @@ pub fn apply(plan: &mut Plan) {
     for at in balancers.into_iter().filter(|_| !pools.is_empty()) {
         keep_address(plan, at);
     }
+
     if !config.is_empty() {
         let kind = sampan_api::kinds::all().iter().find(|kind| kind.kind == "Plugin");
         let plugin = json!({"apiVersion": kind.map(|kind| kind.api_version), "kind": "Plugin", "metadata": {"name": "load-balancer"}, "spec": {"config": config}});
@@ -135,15 +140,16 @@ fn judge_announcements(plan: &mut Plan, announcements: &[usize], balancers: &[us
 fn keep_address(plan: &mut Plan, at: usize) {
     let addresses = pool_addresses(plan, &plan.items[at]);
     let service = &mut plan.items[at];
-    let class = service.text("/spec/loadBalancerClass").to_owned();
-    let asks = REQUESTS.iter().any(|key| !service.annotation(key).is_empty())
-        || !service.text("/spec/loadBalancerIP").is_empty();
+    let spec = ServiceSpec::new(service.spec());
+    let class = spec.load_balancer_class().unwrap_or_default().to_owned();
+    let asks = REQUESTS.iter().any(|key| !service.annotation(key).is_empty()) || !spec.load_balancer_ip().is_empty();
     if !asks && !addresses.is_empty() && (class.is_empty() || class.starts_with("io.cilium/")) {
         service.annotate("sampan.dev/addresses", &addresses.join(","));
         plan.translated(at, "The Service asks for the external address that it has had.", "");
     }
+
     if class.starts_with("io.cilium/") {
-        plan.items[at].set("/spec/loadBalancerClass", "sampan.dev/nodes");
+        plan.items[at].set(&[SPEC, ServiceSpec::LOAD_BALANCER_CLASS.name], "sampan.dev/nodes");
         plan.translated(
             at,
             "The Service gets the loadBalancerClass sampan.dev/nodes.",

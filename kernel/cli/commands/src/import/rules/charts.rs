@@ -4,6 +4,7 @@ use crate::import::{
     plan::{Plan, Section},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
+use sampan_api::views::Secret;
 use serde::Deserialize;
 use std::io::Read;
 
@@ -54,9 +55,8 @@ fn installed_version(plan: &Plan, namespace: &str, name: &str) -> Option<String>
     let newest = records.max_by_key(|record| record.label("version").parse::<u64>().ok())?;
 
     // Helm encodes the packed record, and the Secret encodes that again.
-    let packed = STANDARD
-        .decode(STANDARD.decode(newest.text("/data/release")).ok()?)
-        .ok()?;
+    let encoded = Secret::new(&newest.object).data().get("release")?;
+    let packed = STANDARD.decode(STANDARD.decode(encoded).ok()?).ok()?;
     let unpacked = flate2::read::GzDecoder::new(packed.as_slice()).take(MAX_RECORD_BYTES);
     let record: Record = serde_json::from_reader(std::io::BufReader::new(unpacked)).ok()?;
     Some(record.chart.metadata.version)
@@ -64,7 +64,7 @@ fn installed_version(plan: &Plan, namespace: &str, name: &str) -> Option<String>
 
 /// Returns the command that keeps a release as it is, or why there is none.
 fn upgrade(plan: &Plan, chart: &Item) -> String {
-    let spec = json_view::read::<Spec<'_>>(chart.at("/spec")).unwrap_or_default();
+    let spec = json_view::read::<Spec<'_>>(chart.spec()).unwrap_or_default();
     if !spec.chart_content.is_empty() || spec.chart.is_empty() {
         return "Only the HelmChart has the chart, in spec.chartContent. Decode that from base64 into a file for `helm upgrade`.".to_owned();
     }

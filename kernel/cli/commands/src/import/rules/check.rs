@@ -1,5 +1,6 @@
 //! Validates what moves as a server would, and holds workloads back if one of their restrictions does not arrive.
 use super::{
+    clean::defined_kind,
     ingress::{hold_hosts, hosts_of},
     storage::users_of,
 };
@@ -7,6 +8,7 @@ use crate::import::{
     item::{Fate, Item, Mode, Outcome},
     plan::{Plan, Section},
 };
+use sampan_api::views::{IngressSpec, PersistentVolumeSpec};
 use sampan_kinds::{annotations, validate};
 
 pub fn apply(plan: &mut Plan) {
@@ -15,12 +17,13 @@ pub fn apply(plan: &mut Plan) {
         .into_iter()
         .map(|at| &plan.items[at]);
     let defined = std::collections::HashSet::<_>::from_iter(
-        defined.map(|one| ["/spec/group", "/spec/names/kind"].map(|field| one.text(field).to_owned())),
+        defined.map(|definition| defined_kind(&definition.object).map(str::to_owned)),
     );
+
     for at in plan.select(|item| item.moves() && item.mode != Mode::Patch) {
         let item = &plan.items[at];
         if item.is_custom() {
-            if !defined.contains(&[item.group(), item.text("/kind")].map(str::to_owned)) {
+            if !defined.contains(&[item.group(), item.any_kind()].map(str::to_owned)) {
                 plan.note(
                     Section::Attention,
                     at,
@@ -40,8 +43,11 @@ pub fn apply(plan: &mut Plan) {
             }
         }
     }
+
     for at in plan.moving("Ingress") {
-        let class = plan.items[at].text("/spec/ingressClassName");
+        let class = IngressSpec::new(plan.items[at].spec())
+            .ingress_class_name()
+            .unwrap_or_default();
         if !["", "sampan"].contains(&class) && plan.find(&format!("ingressclass/{class}")).is_none() {
             plan.note(
                 Section::WillNotWork,
@@ -60,7 +66,8 @@ fn refuse(plan: &mut Plan, at: usize, message: &str) {
     plan.items[at].fate = Fate::Refused;
 
     if restricts_pods(&plan.items[at]) {
-        let (cause, message) = (plan.items[at].id.clone(), "This restriction is invalid in Sampan.");
+        let cause = plan.items[at].id.clone();
+        let message = "This restriction is invalid in Sampan.";
         plan.hold_pods(&cause, &plan.namespace_below(at), message, next);
     } else {
         not_copied(plan, at, Outcome::Failed);
@@ -93,7 +100,8 @@ pub fn note_warning(plan: &mut Plan, at: usize, warning: &str) {
 
 /// Draws the consequences if an object is refused, or if the cluster has another one under its name.
 pub fn not_copied(plan: &mut Plan, at: usize, outcome: Outcome) {
-    let (item, differs) = (&plan.items[at], outcome == Outcome::Differs);
+    let item = &plan.items[at];
+    let differs = outcome == Outcome::Differs;
     let claim = |claim: &Item| users_of(plan, claim.namespace(), claim.name());
     let (protected, message) = match item.kind() {
         "PersistentVolumeClaim" if differs => {
@@ -101,15 +109,13 @@ pub fn not_copied(plan: &mut Plan, at: usize, outcome: Outcome) {
         }
         "PersistentVolumeClaim" => (claim(item), "The claim has not been copied."),
         "PersistentVolume" => {
-            let users = users_of(
-                plan,
-                item.text("/spec/claimRef/namespace"),
-                item.text("/spec/claimRef/name"),
-            );
+            let claim = PersistentVolumeSpec::new(item.spec()).claim_ref();
+            let users = users_of(plan, claim.namespace(), claim.name());
             (users, "The cluster does not have this volume as the source has it.")
         }
         "Ingress" if !differs => {
-            let (cause, hosts) = (item.id.clone(), hosts_of(item));
+            let cause = item.id.clone();
+            let hosts = hosts_of(item);
             let message = "This Ingress has not been copied, so another one of its hosts would get its requests.";
             return hold_hosts(plan, &cause, hosts, message, "Correct it, and repeat the command.");
         }
@@ -132,6 +138,7 @@ pub fn not_copied(plan: &mut Plan, at: usize, outcome: Outcome) {
         }
         _ => return,
     };
+
     let can_overwrite = differs && !plan.items[at].kind().starts_with("PersistentVolume");
     plan.hold(
         at,

@@ -1,9 +1,14 @@
 //! Removes from objects what ties them to the old cluster, and leaves out those that a controller makes again.
-use crate::import::{
-    item::{Fate, Item, Mode},
-    plan::{Plan, Section},
+use crate::{
+    any_object::{METADATA, SPEC, api_version_of, kind_of, metadata_of},
+    import::{
+        item::{ANNOTATIONS, Fate, Item, LABELS, Mode},
+        plan::{Plan, Section},
+    },
 };
-use sampan_manifests::doc::text;
+use sampan_api::views::{
+    ClusterRole, CustomResourceDefinition, JobSpec, List, ObjectMeta, OwnerReference, Pod, PodSpec, PodStatus, Secret,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -18,16 +23,23 @@ const CONTROLLERS: [&str; 7] = [
     "CronJob",
 ];
 
+/// Returns the group and the kind that a CustomResourceDefinition defines.
+pub fn defined_kind(definition: &Value) -> [&str; 2] {
+    let spec = CustomResourceDefinition::new(definition).spec();
+    [spec.group(), spec.names().kind()]
+}
+
 /// Puts objects without a namespace into `default`, as kubectl does, and takes the namespace from those that cannot have one.
 pub fn add_namespaces(objects: &mut [Value]) {
     let definitions = objects
         .iter()
-        .filter(|object| object["kind"] == "CustomResourceDefinition" && object["spec"]["scope"] == "Namespaced");
-    let namespaced = BTreeSet::from_iter(
-        definitions.map(|one| ["/spec/group", "/spec/names/kind"].map(|field| text(one, field).to_owned())),
-    );
+        .filter(|object| kind_of(object) == "CustomResourceDefinition");
+    let namespaced = definitions.filter(|one| CustomResourceDefinition::new(one).spec().scope() == "Namespaced");
+    let namespaced = BTreeSet::from_iter(namespaced.map(|one| defined_kind(one).map(str::to_owned)));
+
     for object in objects {
-        let (version, kind) = (text(object, "/apiVersion"), text(object, "/kind"));
+        let version = api_version_of(object);
+        let kind = kind_of(object);
         let is_namespaced = if sampan_api::definition::is_custom_kind(version, kind) {
             namespaced
                 .contains(&[sampan_api::definition::group_of(version), kind].map(str::to_owned))
@@ -38,10 +50,13 @@ pub fn add_namespaces(objects: &mut [Value]) {
                 .find(|known| known.kind == kind)
                 .map(|known| known.namespaced)
         };
-        let has_none = text(object, "/metadata/namespace").is_empty();
-        match (is_namespaced, object["metadata"].as_object_mut()) {
-            (Some(true), Some(metadata)) if has_none => drop(metadata.insert("namespace".to_owned(), "default".into())),
-            (Some(false), Some(metadata)) => drop(metadata.remove("namespace")),
+
+        let has_none = metadata_of(object).namespace().is_empty();
+        match (is_namespaced, object[METADATA].as_object_mut()) {
+            (Some(true), Some(metadata)) if has_none => {
+                drop(metadata.insert(ObjectMeta::NAMESPACE.into(), "default".into()))
+            }
+            (Some(false), Some(metadata)) => drop(metadata.remove(ObjectMeta::NAMESPACE.name)),
             _ => {}
         }
     }
@@ -50,12 +65,11 @@ pub fn add_namespaces(objects: &mut [Value]) {
 pub fn apply(plan: &mut Plan) {
     for at in plan.select(Item::moves) {
         let item = &plan.items[at];
-        let controller = text(item.controller(), "/kind");
-        let is_made = ["Pod", "ReplicaSet", "Job"].contains(&item.kind())
-            && !item.controller().is_null()
-            && (CONTROLLERS.contains(&controller) || item.kind() == "Pod");
+        let makes_again =
+            |controller: OwnerReference<'_>| CONTROLLERS.contains(&controller.kind()) || item.kind() == "Pod";
+        let is_made = ["Pod", "ReplicaSet", "Job"].contains(&item.kind()) && item.controller().is_some_and(makes_again);
         let is_leaving =
-            !item.at("/metadata/deletionTimestamp").is_null() && !item.kind().starts_with("PersistentVolume");
+            item.metadata().has(ObjectMeta::DELETION_TIMESTAMP) && !item.kind().starts_with("PersistentVolume");
         if is_made || is_leaving || (item.kind() == "Pod" && item.is_finished()) {
             let is_alone = is_made && !item.is_finished() && plan.owner(item.controller()).is_none();
             plan.items[at].fate = Fate::Derived;
@@ -68,13 +82,12 @@ pub fn apply(plan: &mut Plan) {
             }
             continue;
         }
+
         match item.kind() {
             "Job" => job(plan, at),
-            "Secret" if item.text("/type") == "kubernetes.io/service-account-token" => {
-                plan.items[at].remove("", |field| field == "data");
-                plan.items[at].remove("/metadata/annotations", |key| {
-                    key == "kubernetes.io/service-account.uid"
-                });
+            "Secret" if Secret::new(&item.object).type_() == "kubernetes.io/service-account-token" => {
+                plan.items[at].remove(&[Secret::DATA.name]);
+                plan.items[at].remove_where(ANNOTATIONS, |key| key == "kubernetes.io/service-account.uid");
                 plan.translated(
                     at,
                     "The Secret gets a new token, since the old cluster has signed the old one.",
@@ -84,6 +97,7 @@ pub fn apply(plan: &mut Plan) {
             _ => clean(&mut plan.items[at]),
         }
     }
+
     note_gaps(plan);
     note_skipped_files(plan);
 }
@@ -125,6 +139,7 @@ fn note_gaps(plan: &mut Plan) {
             );
         }
     }
+
     if !plan.is_whole() {
         plan.tell(
             Section::Attention,
@@ -133,12 +148,15 @@ fn note_gaps(plan: &mut Plan) {
             "Use --from-kubeconfig, or export all kinds.",
         );
     }
+
     let of_helm = || {
         plan.items
             .iter()
             .filter(|item| item.moves() && !item.annotation("meta.helm.sh/release-name").is_empty())
     };
-    if of_helm().next().is_some() && of_helm().all(|item| item.list("/metadata/managedFields").is_empty()) {
+    if of_helm().next().is_some()
+        && of_helm().all(|item| List::<&Value>::new(item.metadata().managed_fields()).is_empty())
+    {
         plan.tell(Section::Attention, "", "The export does not say which fields Helm manages.", "Export with --show-managed-fields, or give the first upgrade of each release with Helm 4 the flag --force-conflicts.");
     }
 }
@@ -147,22 +165,23 @@ fn clean(item: &mut Item) {
     match item.kind() {
         "Namespace" => {
             item.mode = Mode::Complete;
-            item.remove("", |field| field == "spec");
+            item.remove(&[SPEC]);
         }
         "ServiceAccount" if item.name() == "default" => item.mode = Mode::Complete,
-        "ClusterRole" if item.at("/aggregationRule").is_object() => item.remove("", |field| field == "rules"),
-        "Deployment" => item.remove("/metadata/annotations", |key| {
-            key == "deployment.kubernetes.io/revision"
-        }),
-        "DaemonSet" => item.remove("/metadata/annotations", |key| {
-            key == "deprecated.daemonset.template.generation"
-        }),
+        "ClusterRole" if ClusterRole::new(&item.object).aggregation_rule().json().is_object() => {
+            item.remove(&[ClusterRole::RULES.name])
+        }
+        "Deployment" => item.remove_where(ANNOTATIONS, |key| key == "deployment.kubernetes.io/revision"),
+        "DaemonSet" => item.remove_where(ANNOTATIONS, |key| key == "deprecated.daemonset.template.generation"),
         "Pod" => {
-            let is_scheduled = !item.at("/status/phase").is_null();
-            item.remove("/spec", |field| {
-                ["priority", "preemptionPolicy", "ephemeralContainers"].contains(&field)
-                    || (is_scheduled && field == "nodeName")
-            });
+            item.remove(&[SPEC, PodSpec::PRIORITY.name]);
+            item.remove(&[SPEC, PodSpec::PREEMPTION_POLICY.name]);
+            item.remove(&[SPEC, PodSpec::EPHEMERAL_CONTAINERS.name]);
+
+            let is_scheduled = Pod::new(&item.object).status().has(PodStatus::PHASE);
+            if is_scheduled {
+                item.remove(&[SPEC, PodSpec::NODE_NAME.name]);
+            }
         }
         _ => {}
     }
@@ -170,23 +189,27 @@ fn clean(item: &mut Item) {
 
 fn job(plan: &mut Plan, at: usize) {
     let job = &mut plan.items[at];
-    if job.at("/spec/manualSelector") != true {
-        job.remove("/spec", |field| field == "selector");
-        for labels in ["/metadata/labels", "/spec/template/metadata/labels"] {
-            job.remove(labels, |key| {
+    if JobSpec::new(job.spec()).manual_selector() != Some(true) {
+        job.remove(&[SPEC, JobSpec::SELECTOR.name]);
+        for labels in [
+            LABELS,
+            &[SPEC, JobSpec::TEMPLATE.name, METADATA, ObjectMeta::LABELS.name],
+        ] {
+            job.remove_where(labels, |key| {
                 ["controller-uid", "batch.kubernetes.io/controller-uid"].contains(&key)
             });
         }
     }
+
     if job.is_finished() {
         // A Job is created without its status, and would start before that follows.
-        job.set("/spec/suspend", true);
+        job.set(&[SPEC, JobSpec::SUSPEND.name], true);
         plan.translated(
             at,
             "A finished Job keeps its status, and is suspended so that it does not run again.",
             "",
         );
-    } else if job.at("/spec/suspend") != true {
+    } else if !JobSpec::new(job.spec()).suspend() {
         plan.note(
             Section::Attention,
             at,

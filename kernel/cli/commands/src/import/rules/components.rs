@@ -1,10 +1,14 @@
 //! Leaves out the add-ons whose work Sampan does itself, such as CoreDNS and the network plugin.
-use super::programs::{INGRESS_NGINX, TRAEFIK, program};
+use super::{
+    clean::defined_kind,
+    programs::{INGRESS_NGINX, TRAEFIK, program},
+};
 use crate::import::{
+    guard::GATEWAY_API,
     item::{Fate, Item},
     plan::{Keep, Plan, Section},
 };
-use sampan_manifests::doc::text;
+use sampan_api::views::{PodSpec, ServiceSpec};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 pub const K3S: &str = "k3s";
@@ -147,7 +151,7 @@ impl Component {
                 .any(|mark| mark.split('-').all(|word| image.contains(word)))
         };
         program(workload) == Some(self.name)
-            || (self.has(workload) && workload.containers().any(|container| is_own(text(container, "/image"))))
+            || (self.has(workload) && workload.containers().any(|container| is_own(container.image())))
     }
 
     fn has(&self, item: &Item) -> bool {
@@ -181,7 +185,7 @@ fn releases<'a>(
             .filter_map(|(item, component)| Some((item, item.release()?, *component)))
     };
     for (_, release, component) in
-        with_component().filter(|(item, ..)| item.is_workload() && item.controller().is_null())
+        with_component().filter(|(item, ..)| item.is_workload() && item.controller().is_none())
     {
         let known: &mut Option<_> = releases.entry(release).or_insert(component);
         *known = known.and(component);
@@ -201,6 +205,7 @@ fn direct(plan: &Plan) -> Vec<Option<&'static Component>> {
     let keeps_controllers = keeps_controllers(plan);
     let is_kept = |component: &Component| keeps_controllers && [TRAEFIK, INGRESS_NGINX].contains(&component.name);
     let mut replaced = Vec::from_iter(COMPONENTS.iter().filter(|component| !is_kept(component)));
+
     // The roles of a CoreDNS that is an application look like those of the system's.
     let is_application = |component: &Component| {
         let workloads = || {
@@ -213,15 +218,17 @@ fn direct(plan: &Plan) -> Vec<Option<&'static Component>> {
             && workloads().all(|item| item.namespace() != "kube-system")
     };
     replaced.retain(|component| !is_application(component));
+
     let mut homes = HashSet::new();
     for item in plan.items.iter().filter(|item| item.is_workload()) {
         let own = replaced.iter().filter(|component| component.runs_in(item));
         homes.extend(own.flat_map(|component| [(component.name, item.namespace()), (component.name, "")]));
     }
+
     let of = |item: &Item| {
-        let (group, kind) = match item.kind() {
-            "CustomResourceDefinition" => (item.text("/spec/group"), item.text("/spec/names/kind")),
-            _ => (item.group(), item.text("/kind")),
+        let [group, kind] = match item.kind() {
+            "CustomResourceDefinition" => defined_kind(&item.object),
+            _ => [item.group(), item.any_kind()],
         };
         // Tetragon has kinds in Cilium's group.
         let has_kind =
@@ -241,28 +248,39 @@ fn direct(plan: &Plan) -> Vec<Option<&'static Component>> {
 
 pub fn leave_out(plan: &mut Plan) {
     let mut components = direct(plan);
-    let releases = releases(plan, &components);
-    // Helm cannot upgrade a release whose manifest has an unknown kind.
+    let needed_kinds = follow_releases(plan, &mut components);
+
+    let pods = plan.items.iter().map(|item| item.pod().spec());
+    let used_classes = HashSet::<_>::from_iter(pods.filter_map(PodSpec::runtime_class_name));
+    let is_needed = |item: &Item| match item.kind() {
+        "CustomResourceDefinition" => needed_kinds.contains(&defined_kind(&item.object)),
+        "RuntimeClass" => used_classes.contains(item.name()),
+        _ => false,
+    };
+
+    let mut found = BTreeMap::new();
+    for at in plan.select(|item| item.moves() && !is_needed(item)) {
+        let item = &plan.items[at];
+        let of_owner = || components[plan.owner(item.controller())?].filter(|_| is_installed(item));
+        found.extend(components[at].or_else(of_owner).map(|component| (at, component)));
+    }
+
+    for (at, component) in found {
+        replace(plan, at, component);
+    }
+}
+
+/// Gives the objects of a Helm release the component of the whole release. Returns the groups and kinds that the releases which
+/// move have objects of: Helm cannot upgrade a release whose manifest has an unknown kind.
+fn follow_releases<'a>(plan: &'a Plan, components: &mut [Option<&'static Component>]) -> HashSet<[&'a str; 2]> {
+    let releases = releases(plan, components);
+
     let mut needed = HashSet::new();
-    for (item, component) in plan.items.iter().zip(&mut components) {
+    for (item, component) in plan.items.iter().zip(components) {
         let Some(release) = item.release() else { continue };
-        let is_shared = [
-            "Namespace",
-            "IngressClass",
-            "StorageClass",
-            "PersistentVolumeClaim",
-            "PersistentVolume",
-            "NetworkPolicy",
-            "Ingress",
-        ]
-        .contains(&item.kind())
-            || item.text("/spec/group") == "gateway.networking.k8s.io"
-            || item.group() == "gateway.networking.k8s.io";
         match releases.get(&release).copied().flatten() {
-            Some(own) if !is_shared => *component = Some(own),
-            None if item.is_custom() => {
-                needed.extend(component.map(|_| (item.group().to_owned(), item.text("/kind").to_owned())))
-            }
+            Some(own) if !is_shared(item) => *component = Some(own),
+            None if item.is_custom() => needed.extend(component.map(|_| [item.group(), item.any_kind()])),
             None if item.kind() != "CustomResourceDefinition"
                 && releases.contains_key(&release)
                 && !item.is_workload() =>
@@ -272,40 +290,26 @@ pub fn leave_out(plan: &mut Plan) {
             _ => {}
         }
     }
-    let classes = HashSet::<_>::from_iter(
-        plan.items
-            .iter()
-            .filter_map(|item| Some(item.pod()["spec"]["runtimeClassName"].as_str()?.to_owned())),
-    );
-    let mut found = BTreeMap::new();
-    for (at, item) in plan.items.iter().enumerate().filter(|(_, item)| item.moves()) {
-        let is_needed = match item.kind() {
-            "CustomResourceDefinition" => needed.contains(&(
-                item.text("/spec/group").to_owned(),
-                item.text("/spec/names/kind").to_owned(),
-            )),
-            "RuntimeClass" => classes.contains(item.name()),
-            _ => false,
-        };
-        let of_owner = || {
-            plan.owner(item.controller())
-                .and_then(|owner| components[owner])
-                .filter(|_| is_installed(item))
-        };
-        found.extend(
-            components[at]
-                .or_else(of_owner)
-                .filter(|_| !is_needed)
-                .map(|component| (at, component)),
-        );
-    }
-    for (at, component) in found {
-        replace(plan, at, component);
-    }
+    needed
+}
+
+/// Returns whether others may rely on an object, even if the release of a component has brought it.
+fn is_shared(item: &Item) -> bool {
+    const KINDS: [&str; 7] = [
+        "Namespace",
+        "IngressClass",
+        "StorageClass",
+        "PersistentVolumeClaim",
+        "PersistentVolume",
+        "NetworkPolicy",
+        "Ingress",
+    ];
+    let [defined_group, _] = defined_kind(&item.object);
+    KINDS.contains(&item.kind()) || defined_group == GATEWAY_API || item.group() == GATEWAY_API
 }
 
 fn replace(plan: &mut Plan, at: usize, component: &Component) {
-    let is_exposed = ["LoadBalancer", "NodePort"].contains(&plan.items[at].text("/spec/type"));
+    let is_exposed = ["LoadBalancer", "NodePort"].contains(&ServiceSpec::new(plan.items[at].spec()).type_());
     if is_exposed && ![TRAEFIK, INGRESS_NGINX].contains(&component.name) {
         let message = format!(
             "This Service publishes {}, which does not move. Its address goes away.",

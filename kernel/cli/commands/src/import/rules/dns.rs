@@ -3,6 +3,7 @@ use crate::import::{
     item::{Fate, Mode},
     plan::Plan,
 };
+use sampan_api::views::ConfigMap;
 use sampan_corefile::Translation;
 use serde_json::json;
 
@@ -15,9 +16,14 @@ pub fn apply(plan: &mut Plan) {
         if plan.items[at].moves() {
             plan.items[at].fate = Fate::Replaced("CoreDNS");
         }
+        if let Err(wrong) = ConfigMap::checked(&plan.items[at].object) {
+            plan.hold_unreadable(at, &wrong);
+        }
+
         // Sampan's DNS knows the nodes, whose addresses may change.
         let is_node = |name: &str| plan.find(&format!("node/{name}")).is_some();
-        settings.add(plan.items[at].at("/data"), is_node);
+        settings.add(ConfigMap::new(&plan.items[at].object).data().json(), is_node);
+
         let lines = settings.unsupported().join("; ");
         if !lines.is_empty() {
             let message =
@@ -25,8 +31,10 @@ pub fn apply(plan: &mut Plan) {
             let next = "Run a DNS server for these, and name it in the ConfigMap kube-dns. The cluster's domain is always cluster.local.";
             plan.hold_pods(&plan.items[at].id.clone(), "", &message, next);
         }
-        (settings.others, settings.has_acl) = (Vec::new(), false);
+        settings.others = Vec::new();
+        settings.has_acl = false;
     }
+
     let data = settings.data();
     if data.is_empty() {
         return;

@@ -1,11 +1,10 @@
 //! Holds back what applies a repository, since it would install again what Sampan replaces and undo the translations.
 use super::programs::image_name;
 use crate::import::{item::Item, plan::Plan};
-use sampan_manifests::doc::text;
 
 /// Returns the tool that an object tells what to apply. Without such objects its controllers do nothing, whatever they are called.
 fn tool_of_object(item: &Item) -> Option<&'static str> {
-    match (item.group(), item.text("/kind")) {
+    match (item.group(), item.any_kind()) {
         ("kustomize.toolkit.fluxcd.io" | "helm.toolkit.fluxcd.io" | "fluxcd.controlplane.io", _) => Some("flux"),
         ("argoproj.io", "Application" | "ApplicationSet" | "ArgoCD") => Some("argo-cd"),
         ("fleet.cattle.io", "GitRepo" | "HelmOp" | "Bundle" | "BundleDeployment") => Some("fleet"),
@@ -17,7 +16,7 @@ fn tool_of_object(item: &Item) -> Option<&'static str> {
 /// Returns the tool whose controller a workload is. An upgrade of a chart may bring the objects above back.
 fn tool_of_workload(item: &Item) -> Option<&'static str> {
     item.containers()
-        .find_map(|container| match image_name(text(container, "/image")) {
+        .find_map(|container| match image_name(container.image()) {
             "kustomize-controller" | "helm-controller" | "flux-operator" => Some("flux"),
             "argocd" if item.name().ends_with("application-controller") => Some("argo-cd"),
             _ => None,

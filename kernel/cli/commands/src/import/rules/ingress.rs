@@ -13,15 +13,21 @@ use super::{
     components::CILIUM,
     programs::{INGRESS_NGINX, TRAEFIK, program},
 };
-use crate::import::{
-    guard::{GATEWAY_API, Scope},
-    item::{Fate, Item, Mode},
-    plan::{Plan, Section},
+use crate::{
+    any_object::SPEC,
+    import::{
+        guard::{GATEWAY_API, Scope},
+        item::{Fate, Item, Mode},
+        plan::{Plan, Section},
+    },
 };
 use controller::Controller;
 use network_annotations::ingress::{CLASS, CONTROLLER, OWN_CLASS};
 use routes::class_of;
-use sampan_api::pod_model::well_known::DEFAULT_INGRESS_CLASS;
+use sampan_api::{
+    pod_model::well_known::DEFAULT_INGRESS_CLASS,
+    views::{IngressClassSpec, IngressSpec},
+};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -35,7 +41,7 @@ fn component_of(controller: &str) -> Option<&'static str> {
 }
 
 pub fn apply(plan: &mut Plan) {
-    let is_controller = |item: &Item| program(item).is_some() && item.controller().is_null();
+    let is_controller = |item: &Item| program(item).is_some() && item.controller().is_none();
     let is_kept = plan.items.iter().any(|item| item.moves() && is_controller(item));
     if is_kept {
         leave_ports(plan);
@@ -85,7 +91,7 @@ fn leave_ports(plan: &mut Plan) {
         "Give each node --ingress-http 0 --ingress-https 0.",
     );
     for at in plan.moving("IngressClass") {
-        if component_of(plan.items[at].text("/spec/controller")) == Some(CILIUM) {
+        if component_of(IngressClassSpec::new(plan.items[at].spec()).controller()) == Some(CILIUM) {
             let message = "Cilium does not move, so nothing serves this class.";
             plan.fails(
                 at,
@@ -97,13 +103,14 @@ fn leave_ports(plan: &mut Plan) {
 }
 
 fn give_to_proxy(plan: &mut Plan, class: usize) {
-    plan.items[class].set("/spec", json!({"controller": CONTROLLER}));
+    plan.items[class].set(&[SPEC], json!({"controller": CONTROLLER}));
     plan.translated(class, "Sampan's proxy serves the Ingresses of this class.", "");
 }
 
 /// Gives a controller's classes to the proxy, and holds back the Ingresses that only the proxy would count among them.
 fn take_classes(plan: &mut Plan, controller: &mut Controller) {
-    let (name, ingresses) = (controller.annotated_class.clone(), plan.moving("Ingress"));
+    let name = controller.annotated_class.clone();
+    let ingresses = plan.moving("Ingress");
     let is_used = ingresses.iter().any(|at| class_of(&plan.items[*at]) == name);
     let is_added = is_used && !name.is_empty() && plan.find(&format!("ingressclass/{name}")).is_none();
     if is_added {
@@ -119,7 +126,10 @@ fn take_classes(plan: &mut Plan, controller: &mut Controller) {
 
     for at in ingresses {
         let ingress = &plan.items[at];
-        let is_ignored = match ingress.text("/spec/ingressClassName") {
+        let is_ignored = match IngressSpec::new(ingress.spec())
+            .ingress_class_name()
+            .unwrap_or_default()
+        {
             "" => ![name.as_str(), ""].contains(&ingress.annotation(CLASS)),
             class => class == name && is_added && plan.is_whole(),
         };
@@ -138,7 +148,7 @@ fn take_gateway_classes(plan: &mut Plan, is_kept: bool) {
             continue;
         }
         let has_parameters = plan.items[at].at("/spec/parametersRef").is_object();
-        plan.items[at].set("/spec", json!({"controllerName": routes::GATEWAY_CONTROLLER}));
+        plan.items[at].set(&[SPEC], json!({"controllerName": routes::GATEWAY_CONTROLLER}));
         plan.translated(at, "Sampan's proxy serves the Gateways of this class.", "");
 
         let message = match component {
@@ -148,7 +158,8 @@ fn take_gateway_classes(plan: &mut Plan, is_kept: bool) {
                 "Traefik serves Gateways behind its own Service and entry points. In Sampan each opens its listeners' ports to all."
             }
         };
-        let (cause, mut routes) = (plan.items[at].id.clone(), Routes::default());
+        let cause = plan.items[at].id.clone();
+        let mut routes = Routes::default();
         routes.gateway_classes.insert(plan.items[at].name().to_owned());
         let next = "Check the ports and the source ranges of each Gateway: see docs/reference/gateway-api.md.";
         routes.hold(plan, &cause, message, next);
@@ -157,12 +168,13 @@ fn take_gateway_classes(plan: &mut Plan, is_kept: bool) {
 
 fn take_unclaimed_classes(plan: &mut Plan) {
     for at in plan.moving("IngressClass") {
-        if component_of(plan.items[at].text("/spec/controller")).is_none() {
+        if component_of(IngressClassSpec::new(plan.items[at].spec()).controller()).is_none() {
             continue;
         }
         give_to_proxy(plan, at);
 
-        let (cause, mut routes) = (plan.items[at].id.clone(), Routes::default());
+        let cause = plan.items[at].id.clone();
+        let mut routes = Routes::default();
         routes.classes.insert(plan.items[at].name().to_owned());
         let message =
             "The import finds no controller of this class whose settings it can read. They may restrict all routes.";
@@ -206,7 +218,8 @@ fn hold_classless(plan: &mut Plan, controllers: &[Controller]) {
     let classes = plan.moving("IngressClass");
     let is_foreign_default = |at: &usize| {
         let class = &plan.items[*at];
-        class.annotation(DEFAULT_INGRESS_CLASS) == "true" && class.text("/spec/controller") != CONTROLLER
+        class.annotation(DEFAULT_INGRESS_CLASS) == "true"
+            && IngressClassSpec::new(class.spec()).controller() != CONTROLLER
     };
     if controllers.iter().any(|one| one.classes.contains("")) || classes.iter().any(is_foreign_default) {
         return;

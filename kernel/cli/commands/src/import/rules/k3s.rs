@@ -4,6 +4,7 @@ use crate::import::{
     guard::Scope,
     plan::{Plan, Section},
 };
+use sampan_api::views::ServiceSpec;
 use std::collections::BTreeSet;
 
 /// The flags that describe machines, the store or a replaced add-on, or whose effect shows in objects.
@@ -54,7 +55,8 @@ pub fn apply(plan: &mut Plan) {
 /// Returns the flags that are not known to be harmless. One such as `--kubelet-arg` is replaced with the setting in its value.
 fn flags(words: &[String]) -> Vec<Argument> {
     let is_passed_on = |word: &str| word.starts_with("--kube") && word.ends_with("-arg");
-    let (mut words, mut joined) = (words.iter(), Vec::new());
+    let mut words = words.iter();
+    let mut joined = Vec::new();
     while let Some(word) = words.next() {
         // Such a value may begin with dashes.
         let value = is_passed_on(word).then(|| words.next()).flatten();
@@ -99,7 +101,8 @@ fn judge(plan: &mut Plan, node: usize, flag: &Argument) {
 
 fn hold_node_ports(plan: &mut Plan, cause: &str) {
     const TYPES: &[&str] = &["NodePort", "LoadBalancer"];
-    let exposed = plan.select(|item| item.kind() == "Service" && TYPES.contains(&item.text("/spec/type")));
+    let exposed =
+        plan.select(|item| item.kind() == "Service" && TYPES.contains(&ServiceSpec::new(item.spec()).type_()));
     let message = "k3s serves node ports only at some addresses.";
     plan.guard(cause, message, Scope::Services(TYPES));
     plan.hold_as(

@@ -32,6 +32,7 @@ use serde_json::Value;
 pub fn plan(mut objects: Vec<Value>, options: Options) -> Result<Plan> {
     clean::add_namespaces(&mut objects);
     let mut plan = Plan::new(objects, options);
+
     // What is left out comes first, and what is held back after what it may protect has been added.
     for rules in [
         system::leave_out,
@@ -54,6 +55,7 @@ pub fn plan(mut objects: Vec<Value>, options: Options) -> Result<Plan> {
     ] {
         rules(&mut plan);
     }
+
     // The cluster's answers can hold objects back later, so any object of the source may be accepted.
     let is_unknown = |cause: &&String| !plan.has_cause(cause) && !plan.options.guarded.contains(*cause);
     if let Some(unknown) = plan.options.accepted.iter().find(is_unknown) {

@@ -1,11 +1,16 @@
 //! Carries over the labels and taints that users have given to nodes, and finds volumes whose node the new cluster lacks.
-use crate::import::{
-    item::{Fate, Mode},
-    plan::{Plan, Section},
+use crate::{
+    any_object::SPEC,
+    import::{
+        item::{Fate, Mode},
+        plan::{Plan, Section},
+    },
 };
-use sampan_api::node_selector;
-use sampan_manifests::doc::{list, text};
-use serde_json::{Map, Value, json};
+use sampan_api::{
+    node_selector,
+    views::{Node, NodeSpec, PersistentVolumeSpec, Taint},
+};
+use serde_json::{Map, json};
 
 /// Returns whether a node or its programs set a label or a taint by themselves.
 fn is_automatic(key: &str) -> bool {
@@ -30,20 +35,19 @@ fn is_automatic(key: &str) -> bool {
 
 pub fn apply(plan: &mut Plan) {
     for at in plan.moving("Node") {
-        let node = &plan.items[at];
-        let labels = node.at("/metadata/labels").as_object().into_iter().flatten();
-        let labels = Map::from_iter(
-            labels
-                .filter(|(key, _)| !is_automatic(key))
-                .map(|(key, value)| (key.clone(), value.clone())),
-        );
-        let taints = Vec::from_iter(
-            node.list("/spec/taints")
-                .iter()
-                .filter(|taint| !is_automatic(text(taint, "/key")))
-                .cloned(),
-        );
-        if node.at("/spec/unschedulable") == true {
+        // Taints of the wrong type would be missing from the patch.
+        if let Err(wrong) = NodeSpec::checked(plan.items[at].spec()) {
+            plan.hold_unreadable(at, &wrong.within(SPEC));
+        }
+
+        let node = Node::new(&plan.items[at].object);
+        let labels = node.metadata().labels().json().as_object().into_iter().flatten();
+        let labels = labels.filter(|(key, _)| !is_automatic(key));
+        let labels = Map::from_iter(labels.map(|(key, value)| (key.clone(), value.clone())));
+        let taints = node.spec().taints().iter().filter(|taint| !is_automatic(taint.key()));
+        let taints = Vec::from_iter(taints.map(|taint| taint.json().clone()));
+
+        if node.spec().unschedulable() {
             plan.note(
                 Section::Attention,
                 at,
@@ -51,14 +55,16 @@ pub fn apply(plan: &mut Plan) {
                 "If it is to stay so, run `sampan cordon` before the workloads start.",
             );
         }
+
         plan.items[at].fate = Fate::Derived;
         if labels.is_empty() && taints.is_empty() {
             continue;
         }
+
         let mut patch =
             json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": plan.items[at].name(), "labels": labels}});
         if !taints.is_empty() {
-            patch["spec"]["taints"] = taints.into();
+            patch[Node::SPEC][NodeSpec::TAINTS] = taints.into();
         }
         let at = plan.add(patch, Mode::Patch);
         plan.translated(
@@ -72,10 +78,12 @@ pub fn apply(plan: &mut Plan) {
 /// Compares the plan with the nodes that have joined the new cluster.
 pub fn check_nodes(plan: &mut Plan) {
     let nodes = std::mem::take(&mut plan.options.new_nodes);
+    let nodes = Vec::from_iter(nodes.iter().map(Node::new));
+
     for at in plan.moving("Node") {
         let Some(node) = nodes
             .iter()
-            .find(|node| node["metadata"]["name"] == plan.items[at].name())
+            .find(|node| node.metadata().name() == plan.items[at].name())
         else {
             plan.fails(
                 at,
@@ -84,30 +92,27 @@ pub fn check_nodes(plan: &mut Plan) {
             );
             continue;
         };
+
         // A merge patch replaces the whole list.
-        let wanted = plan.items[at].list("/spec/taints");
-        let is_other = |own: &&Value| {
-            !wanted
+        let wanted = NodeSpec::new(plan.items[at].spec()).taints();
+        let is_wanted = |own: &Taint<'_>| {
+            wanted
                 .iter()
-                .any(|taint| taint["key"] == own["key"] && taint["effect"] == own["effect"])
+                .any(|taint| taint.key() == own.key() && taint.effect() == own.effect())
         };
-        let all = Vec::from_iter(
-            list(node, "/spec/taints")
-                .iter()
-                .filter(is_other)
-                .chain(wanted)
-                .cloned(),
-        );
+        let others = node.spec().taints().iter().filter(|own| !is_wanted(own));
+        let all = Vec::from_iter(others.chain(wanted).map(|taint| taint.json().clone()));
         if !wanted.is_empty() {
-            plan.items[at].set("/spec/taints", all);
+            plan.items[at].set(&[SPEC, NodeSpec::TAINTS.name], all);
         }
     }
+
     for at in plan.moving("PersistentVolume") {
-        let terms = plan.items[at].list("/spec/nodeAffinity/required/nodeSelectorTerms");
-        let fits = |node: &Value| {
-            node_selector::matches_any(terms, text(node, "/metadata/name"), |key| {
-                node["metadata"]["labels"][key].as_str()
-            })
+        let affinity = PersistentVolumeSpec::new(plan.items[at].spec()).node_affinity();
+        let terms = affinity.required().node_selector_terms().as_slice();
+        let fits = |node: &Node<'_>| {
+            let metadata = node.metadata();
+            node_selector::matches_any(terms, metadata.name(), |key| metadata.labels().get(key))
         };
         if !terms.is_empty() && !nodes.iter().any(fits) {
             plan.note(

@@ -1,7 +1,6 @@
 //! Recognises programs by their images and arguments, since names and labels differ between installations.
 use crate::import::item::Item;
-use sampan_manifests::doc::{list, text};
-use serde_json::Value;
+use sampan_api::views::Container;
 
 pub const TRAEFIK: &str = "Traefik";
 pub const INGRESS_NGINX: &str = "ingress-nginx";
@@ -13,16 +12,14 @@ pub fn image_name(image: &str) -> &str {
 }
 
 /// Returns the ingress controller that a container runs.
-pub fn program_of(container: &Value) -> Option<&'static str> {
-    let image = text(container, "/image");
-    let mut words = list(container, "/command").iter().chain(list(container, "/args"));
-    let has_nginx = words.any(|word| {
-        word.as_str()
-            .is_some_and(|word| word.contains("/nginx-ingress-controller"))
-    });
+pub fn program_of(container: Container<'_>) -> Option<&'static str> {
+    let image = container.image();
+    let mut words = container.command().iter().chain(container.args());
+    let has_nginx = words.any(|word| word.contains("/nginx-ingress-controller"));
     if has_nginx || image.contains("ingress-nginx/controller") || image_name(image) == "nginx-ingress-controller" {
         return Some(INGRESS_NGINX);
     }
+
     [
         "traefik",
         "mirrored-library-traefik",
@@ -34,5 +31,5 @@ pub fn program_of(container: &Value) -> Option<&'static str> {
 }
 
 pub fn program(workload: &Item) -> Option<&'static str> {
-    list(workload.pod(), "/spec/containers").iter().find_map(program_of)
+    workload.pod().spec().containers().iter().find_map(program_of)
 }

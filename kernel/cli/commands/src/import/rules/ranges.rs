@@ -1,8 +1,10 @@
 //! Finds the address ranges of the old cluster. Services keep their addresses, and settings may name the range of pods.
 use crate::import::plan::Plan;
 use ipnet::IpNet;
-use sampan_api::pod_model::cidr;
-use serde_json::Value;
+use sampan_api::{
+    pod_model::cidr,
+    views::{List, NodeSpec, ServiceCIDRSpec, ServiceSpec},
+};
 use std::net::IpAddr;
 
 pub fn service_addresses(plan: &Plan) -> Vec<IpAddr> {
@@ -10,13 +12,9 @@ pub fn service_addresses(plan: &Plan) -> Vec<IpAddr> {
         .items
         .iter()
         .filter(|item| item.moves() && item.kind() == "Service");
-    let addresses = services.flat_map(|service| {
-        service
-            .list("/spec/clusterIPs")
-            .iter()
-            .chain([service.at("/spec/clusterIP")])
-    });
-    addresses.filter_map(|address| address.as_str()?.parse().ok()).collect()
+    let specs = services.map(|service| ServiceSpec::new(service.spec()));
+    let addresses = specs.flat_map(|spec| spec.cluster_ips().iter().chain([spec.cluster_ip()]));
+    addresses.filter_map(|address| address.parse().ok()).collect()
 }
 
 /// Returns for each family the smallest range with all of some others, and at most these prefix lengths.
@@ -34,25 +32,27 @@ fn covering(parts: &[IpNet], longest: [u8; 2]) -> Vec<IpNet> {
     [false, true].into_iter().filter_map(of_family).collect()
 }
 
-fn parsed<'a>(values: impl Iterator<Item = &'a Value>) -> Vec<IpNet> {
-    values.filter_map(|value| cidr::parse(value.as_str()?)).collect()
+fn parsed<'a>(ranges: impl Iterator<Item = &'a str>) -> Vec<IpNet> {
+    ranges.filter_map(cidr::parse).collect()
 }
 
 pub fn find(plan: &mut Plan) {
     let stated = plan
         .find("servicecidr/kubernetes")
-        .map(|range| parsed(range.list("/spec/cidrs").iter()));
+        .map(|range| parsed(ServiceCIDRSpec::new(range.spec()).cidrs().iter()));
     plan.service_ranges = stated.unwrap_or_else(|| {
         covering(
             &Vec::from_iter(service_addresses(plan).into_iter().map(IpNet::from)),
             [16, 112],
         )
     });
+
     let of_cilium = plan.items.iter().filter(|item| item.is("cilium.io", "CiliumNode"));
-    let mut ranges = parsed(of_cilium.flat_map(|node| node.list("/spec/ipam/podCIDRs")));
+    let mut ranges = parsed(of_cilium.flat_map(|node| List::<&str>::new(node.at("/spec/ipam/podCIDRs"))));
     if ranges.is_empty() {
         let nodes = plan.items.iter().filter(|item| item.kind() == "Node");
-        ranges = parsed(nodes.flat_map(|node| node.list("/spec/podCIDRs").iter().chain([node.at("/spec/podCIDR")])));
+        let specs = nodes.map(|node| NodeSpec::new(node.spec()));
+        ranges = parsed(specs.flat_map(|spec| spec.pod_cidrs().iter().chain([spec.pod_cidr()])));
     }
     plan.pod_ranges = covering(&ranges, [16, 56]);
 }

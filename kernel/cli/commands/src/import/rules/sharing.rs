@@ -8,6 +8,7 @@ use network_annotations::{
     external_ips,
     hosts::{self, Claims, Id, SHARE_HOSTS},
 };
+use sampan_api::views::ServiceSpec;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,11 +46,11 @@ fn share_hosts(plan: &mut Plan) {
 fn allow_external_addresses(plan: &mut Plan) {
     let mut specs = BTreeMap::<String, Vec<Value>>::new();
     for service in plan.moving("Service").into_iter().map(|at| &plan.items[at]) {
-        if !service.list("/spec/externalIPs").is_empty() {
+        if !ServiceSpec::new(service.spec()).external_ips().is_empty() {
             specs
                 .entry(service.namespace().to_owned())
                 .or_default()
-                .push(service.at("/spec").clone());
+                .push(service.spec().clone());
         }
     }
 
@@ -72,7 +73,8 @@ fn allow_external_addresses(plan: &mut Plan) {
 fn name_foreign_services(plan: &mut Plan) {
     let grants = plan.select(|item| item.moves() && item.is("gateway.networking.k8s.io", "ReferenceGrant"));
     for at in plan.moving("Ingress") {
-        let (ingress, items) = (&plan.items[at], &plan.items);
+        let items = &plan.items;
+        let ingress = &items[at];
         let service = |namespace: &str, name: &str| {
             let id = format!("service/{namespace}/{name}");
             let consenting = plan.options.consenting.iter().find(|service| service.id == id);
@@ -83,7 +85,7 @@ fn name_foreign_services(plan: &mut Plan) {
                 .iter()
                 .map(|at| &items[*at])
                 .filter(|grant| grant.namespace() == namespace);
-            beside.map(|grant| grant.at("/spec").clone()).collect()
+            beside.map(|grant| grant.spec().clone()).collect()
         };
 
         let cause = ingress.setting("consent");

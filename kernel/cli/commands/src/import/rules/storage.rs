@@ -1,10 +1,17 @@
 //! Keeps volumes with their claims, and keeps workloads from starting without their data.
-use crate::import::{
-    item::{Fate, Item, Mode},
-    plan::{Plan, Section},
+use crate::{
+    any_object::SPEC,
+    import::{
+        item::{ANNOTATIONS, Fate, Item, Mode},
+        plan::{Plan, Section},
+    },
 };
-use sampan_manifests::doc::{list, text};
-use serde_json::{Value, json};
+use sampan_api::views::{
+    Container, HostPathVolumeSource, ObjectReference, PersistentVolume, PersistentVolumeClaim,
+    PersistentVolumeClaimSpec, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec, StatefulSetSpec, StorageClass,
+    Volume,
+};
+use serde_json::json;
 
 const LOCAL_PATH: &str = "rancher.io/local-path";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
@@ -46,16 +53,18 @@ pub fn apply(plan: &mut Plan) {
 fn class(plan: &mut Plan, at: usize) {
     let class = &mut plan.items[at];
     let is_other_default = class.annotation(IS_DEFAULT) == "true" && class.name() != "local";
-    if class.text("/provisioner") == LOCAL_PATH || class.text("/provisioner").ends_with("local-path-provisioner") {
-        class.set("/provisioner", "local");
-        class.remove("", |field| field == "parameters");
-        class.remove("/metadata/annotations", |key| key == "defaultVolumeType");
+    let provisioner = StorageClass::new(&class.object).provisioner();
+    if provisioner == LOCAL_PATH || provisioner.ends_with("local-path-provisioner") {
+        class.set(&[StorageClass::PROVISIONER.name], "local");
+        class.remove(&[StorageClass::PARAMETERS.name]);
+        class.remove_where(ANNOTATIONS, |key| key == "defaultVolumeType");
         plan.translated(
             at,
             "The class gets the provisioner `local`. Its new volumes are directories in the node's data directory.",
             "",
         );
     }
+
     if is_other_default && plan.find("storageclass/local").is_none() {
         let own = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "local", "annotations": {IS_DEFAULT: "false"}}});
         let own = plan.add(own, Mode::Patch);
@@ -69,47 +78,35 @@ fn class(plan: &mut Plan, at: usize) {
 
 fn volume(plan: &mut Plan, at: usize) {
     let volume = &mut plan.items[at];
-    if !volume.label(sampan_api::storage::NODE_LABEL).is_empty() && volume.at("/spec/csi").is_object() {
+    let has_driver = PersistentVolumeSpec::new(volume.spec()).csi().json().is_object();
+    if !volume.label(sampan_api::storage::NODE_LABEL).is_empty() && has_driver {
         return plan.fails(
             at,
             "The files of this volume are in the data directory of another Sampan cluster.",
             "Bring them with `sampan volume backup` and `sampan volume restore`.",
         );
     }
+
     // A released volume keeps the uid, so that no new claim of the old name gets its data.
-    if volume.text("/status/phase") != "Released" {
-        volume.remove("/spec/claimRef", |field| field == "uid");
+    let claim_ref = PersistentVolumeSpec::CLAIM_REF.name;
+    if PersistentVolume::new(&volume.object).status().phase() != "Released" {
+        volume.remove(&[SPEC, claim_ref, ObjectReference::UID.name]);
     }
-    volume.remove("/spec/claimRef", |field| field == "resourceVersion");
+    volume.remove(&[SPEC, claim_ref, ObjectReference::RESOURCE_VERSION.name]);
+
     if volume.annotation(PROVISIONED_BY).contains("local-path") {
-        volume.remove("/metadata/annotations", |key| key == PROVISIONED_BY);
+        volume.remove_where(ANNOTATIONS, |key| key == PROVISIONED_BY);
     }
-    volume.set("/spec/persistentVolumeReclaimPolicy", "Retain");
-    let creates = volume.at("/spec/hostPath").is_object()
-        && ["", "DirectoryOrCreate"].contains(&volume.text("/spec/hostPath/type"));
-    let is_in_k3s = ["/spec/hostPath/path", "/spec/local/path"]
-        .iter()
-        .any(|path| volume.text(path).starts_with("/var/lib/rancher/"));
-    if creates && volume.release().is_some() {
-        let users = users_of(
-            plan,
-            plan.items[at].text("/spec/claimRef/namespace"),
-            plan.items[at].text("/spec/claimRef/name"),
-        );
-        plan.hold(
-            at,
-            &users,
-            "A node that lacks the volume's hostPath would create it empty, and Helm owns that field.",
-            "Make sure that the files are on the node.",
-        );
-    } else if creates {
-        volume.set("/spec/hostPath/type", "Directory");
-        plan.translated(
-            at,
-            "The volume's hostPath gets the type Directory, so that no pod starts on a node that lacks it.",
-            "",
-        );
-    }
+    volume.set(
+        &[SPEC, PersistentVolumeSpec::PERSISTENT_VOLUME_RECLAIM_POLICY.name],
+        "Retain",
+    );
+
+    let spec = PersistentVolumeSpec::new(volume.spec());
+    let paths = [spec.host_path().path(), spec.local().path()];
+    let is_in_k3s = paths.iter().any(|path| path.starts_with("/var/lib/rancher/"));
+
+    require_host_path(plan, at);
     plan.translated(
         at,
         "The volume gets the reclaim policy Retain, and stays bound to its claim. Its files are not copied.",
@@ -125,22 +122,44 @@ fn volume(plan: &mut Plan, at: usize) {
     }
 }
 
+/// Keeps a node that lacks the hostPath of a volume from creating it empty.
+fn require_host_path(plan: &mut Plan, at: usize) {
+    let spec = PersistentVolumeSpec::new(plan.items[at].spec());
+    let host_path = spec.host_path();
+    let creates = host_path.json().is_object() && ["", "DirectoryOrCreate"].contains(&host_path.type_());
+    if !creates {
+        return;
+    }
+
+    if plan.items[at].release().is_some() {
+        let users = users_of(plan, spec.claim_ref().namespace(), spec.claim_ref().name());
+        let message = "A node that lacks the volume's hostPath would create it empty, and Helm owns that field.";
+        plan.hold(at, &users, message, "Make sure that the files are on the node.");
+    } else {
+        let path = [
+            SPEC,
+            PersistentVolumeSpec::HOST_PATH.name,
+            HostPathVolumeSource::TYPE.name,
+        ];
+        plan.items[at].set(&path, HostPathVolumeSource::TYPE_DIRECTORY);
+        let message = "The volume's hostPath gets the type Directory, so that no pod starts on a node that lacks it.";
+        plan.translated(at, message, "");
+    }
+}
+
 fn claims_of(workload: &Item) -> Vec<String> {
-    let volumes = list(workload.pod(), "/spec/volumes").iter();
-    let mut names = Vec::from_iter(
-        volumes.filter_map(|volume| Some(volume["persistentVolumeClaim"]["claimName"].as_str()?.to_owned())),
-    );
-    let first = workload.at("/spec/ordinals/start").as_u64().unwrap_or(0);
-    let replicas = workload.at("/spec/replicas").as_u64().unwrap_or(1).min(10_000);
-    for template in workload.list("/spec/volumeClaimTemplates") {
-        names.extend((0..replicas).map(|at| {
-            format!(
-                "{}-{}-{}",
-                text(template, "/metadata/name"),
-                workload.name(),
-                first.saturating_add(at)
-            )
-        }));
+    let volumes = workload.pod().spec().volumes().iter();
+    let claims = volumes
+        .map(Volume::persistent_volume_claim)
+        .filter(|claim| claim.has(PersistentVolumeClaimVolumeSource::CLAIM_NAME));
+    let mut names = Vec::from_iter(claims.map(|claim| claim.claim_name().to_owned()));
+
+    let set = StatefulSetSpec::new(workload.spec());
+    let first = u64::try_from(set.ordinals().start()).unwrap_or(0);
+    let replicas = u64::try_from(set.replicas()).unwrap_or(1).min(10_000);
+    for template in set.volume_claim_templates() {
+        let prefix = format!("{}-{}", template.metadata().name(), workload.name());
+        names.extend((0..replicas).map(|at| format!("{prefix}-{}", first.saturating_add(at))));
     }
     names
 }
@@ -152,22 +171,24 @@ pub fn users_of(plan: &Plan, namespace: &str, claim: &str) -> Vec<usize> {
 
 fn claim(plan: &mut Plan, at: usize) {
     let claim = &mut plan.items[at];
-    claim.remove("/metadata/annotations", |key| {
+    claim.remove_where(ANNOTATIONS, |key| {
         key.starts_with("pv.kubernetes.io/")
             || key.ends_with("/storage-provisioner")
             || key == "volume.kubernetes.io/selected-node"
     });
-    let claim = &plan.items[at];
-    let name = claim.text("/spec/volumeName");
-    let is_new = name.is_empty() && claim.text("/status/phase") == "Pending";
+
+    let claim = PersistentVolumeClaim::new(&plan.items[at].object);
+    let name = claim.spec().volume_name();
+    let is_new = name.is_empty() && claim.status().phase() == "Pending";
     if is_new || plan.find(&format!("persistentvolume/{name}")).is_some_and(Item::moves) {
         return;
     }
-    let mut protected = users_of(plan, claim.namespace(), claim.name());
+
+    let mut protected = users_of(plan, claim.metadata().namespace(), claim.metadata().name());
     protected.push(at);
     let message = "No volume moves with this claim, so its workloads would start on an empty one.";
     plan.hold(at, &protected, message, "Export the PersistentVolumes too. Or create the claim with its files, by `sampan volume restore` or `sampan volume import`, and then accept.");
-    plan.items[at].remove("/spec", |field| field == "volumeName");
+    plan.items[at].remove(&[SPEC, PersistentVolumeClaimSpec::VOLUME_NAME.name]);
 }
 
 /// A pod waits for a missing claim, but a StatefulSet creates it.
@@ -177,7 +198,7 @@ fn missing_claims(plan: &mut Plan, at: usize) {
         plan.find(&format!("persistentvolumeclaim/{}/{name}", set.namespace()))
             .is_none()
     };
-    if !set.list("/spec/volumeClaimTemplates").is_empty() && claims_of(set).iter().any(is_missing) {
+    if !StatefulSetSpec::new(set.spec()).volume_claim_templates().is_empty() && claims_of(set).iter().any(is_missing) {
         let protected = plan.with_controllers([at]);
         plan.hold(
             at,
@@ -190,26 +211,21 @@ fn missing_claims(plan: &mut Plan, at: usize) {
 
 fn host_paths(plan: &mut Plan, at: usize) {
     let workload = &plan.items[at];
-    let is_written = |volume: &Value| {
-        let mut mounts = workload
-            .containers()
-            .flat_map(|container| list(container, "/volumeMounts"));
-        mounts.any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
+    let is_written = |volume: &Volume<'_>| {
+        let mut mounts = workload.containers().flat_map(Container::volume_mounts);
+        mounts.any(|mount| mount.name() == volume.name() && !mount.read_only())
     };
-    let may_be_data = |volume: &&Value| {
-        let path = std::path::Path::new(text(volume, "/hostPath/path"));
-        let creates = ["", "DirectoryOrCreate", "FileOrCreate"].contains(&text(volume, "/hostPath/type"));
+    let may_be_data = |volume: &Volume<'_>| {
+        let path = std::path::Path::new(volume.host_path().path());
+        let creates = ["", "DirectoryOrCreate", "FileOrCreate"].contains(&volume.host_path().type_());
         creates
             && path.parent().is_some()
             && !SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
             && is_written(volume)
     };
-    let paths = Vec::from_iter(
-        list(workload.pod(), "/spec/volumes")
-            .iter()
-            .filter(may_be_data)
-            .map(|volume| text(volume, "/hostPath/path")),
-    );
+
+    let volumes = workload.pod().spec().volumes().iter().filter(may_be_data);
+    let paths = Vec::from_iter(volumes.map(|volume| volume.host_path().path()));
     if !paths.is_empty() && workload.fate != Fate::Derived {
         let message = format!(
             "The workload writes to {} of its node, and would start empty on a node that lacks the files.",

@@ -3,8 +3,7 @@ use crate::import::{
     item::{Fate, Item, Mode},
     plan::{Plan, Section},
 };
-use sampan_manifests::doc::text;
-use serde_json::Value;
+use sampan_api::views::{APIServiceSpec, Role, RoleBinding, Secret, ServiceSpec, Subject};
 use std::collections::HashSet;
 
 const KUBERNETES: &str = "Kubernetes";
@@ -51,25 +50,26 @@ fn is_default_rbac(item: &Item) -> bool {
 }
 
 /// Returns whether a subject of one of Kubernetes' bindings is from a user.
-fn is_added(subject: &Value) -> bool {
+fn is_added(subject: &Subject<'_>) -> bool {
     let is_own = ["system:", "kubeadm:", "kube-apiserver"]
         .iter()
-        .any(|prefix| text(subject, "/name").starts_with(prefix));
-    !is_own && subject["namespace"] != "kube-system"
+        .any(|prefix| subject.name().starts_with(prefix));
+    !is_own && subject.namespace() != "kube-system"
 }
 
 fn is_own(item: &Item, accounts: &HashSet<String>) -> bool {
-    let (name, is_system) = (item.name(), ["kube-system", "kube-public"].contains(&item.namespace()));
+    let name = item.name();
+    let is_system = ["kube-system", "kube-public"].contains(&item.namespace());
     match item.kind() {
         "ServiceCIDR" => name == "kubernetes",
-        "APIService" => item.at("/spec/service").is_null(),
+        "APIService" => !APIServiceSpec::new(item.spec()).service().is_set(),
         "FlowSchema" | "PriorityLevelConfiguration" => item.annotation("apf.kubernetes.io/autoupdate-spec") == "true",
         "PriorityClass" => name.starts_with("system-"),
         "Role" | "ClusterRole" | "RoleBinding" | "ClusterRoleBinding" => is_default_rbac(item),
         "ServiceAccount" => is_system && accounts.contains(name),
         "ConfigMap" => name == "kube-root-ca.crt" || (is_system && SYSTEM_MAPS.contains(&name)),
         "Secret" => {
-            item.text("/type") == "bootstrap.kubernetes.io/token"
+            Secret::new(&item.object).type_() == "bootstrap.kubernetes.io/token"
                 || (is_system && (name == "k3s-serving" || name.ends_with(".node-password.k3s")))
         }
         "Service" | "Endpoints" | "EndpointSlice" => name == "kubernetes" && item.namespace() == "default",
@@ -85,30 +85,28 @@ fn is_derived(item: &Item, plan: &Plan) -> bool {
             .ends_with("-controller.k8s.io"),
         "Endpoints" => {
             let service = plan.find(&format!("service/{}/{}", item.namespace(), item.name()));
-            service.is_some_and(|service| service.at("/spec/selector").is_object())
+            service.is_some_and(|service| ServiceSpec::new(service.spec()).selector().json().is_object())
         }
-        _ => RECORDS.contains(&item.text("/kind")) && (!item.is_custom() || item.group().ends_with(".k8s.io")),
+        _ => RECORDS.contains(&item.any_kind()) && (!item.is_custom() || item.group().ends_with(".k8s.io")),
     }
 }
 
 pub fn leave_out(plan: &mut Plan) {
     let bindings = plan.items.iter().filter(|item| is_default_rbac(item));
-    let subjects = bindings
-        .flat_map(|binding| binding.list("/subjects"))
-        .filter(|subject| subject["kind"] == "ServiceAccount");
-    let accounts = subjects
-        .filter_map(|subject| Some(subject["name"].as_str()?.to_owned()))
-        .collect();
+    let subjects = bindings.flat_map(|binding| RoleBinding::new(&binding.object).subjects());
+    let accounts = subjects.filter(|subject| subject.kind() == "ServiceAccount");
+    let accounts = accounts.map(|account| account.name().to_owned()).collect();
+
     for at in 0..plan.items.len() {
         let item = &plan.items[at];
         if is_default_rbac(item) && item.annotation("rbac.authorization.kubernetes.io/autoupdate") == "false" {
             let field = if item.kind().ends_with("Binding") {
-                "/subjects"
+                RoleBinding::SUBJECTS.name
             } else {
-                "/rules"
+                Role::RULES.name
             };
-            let own = item.list(field).to_vec();
-            plan.items[at].set(field, own);
+            let own = item.object[field].as_array().cloned().unwrap_or_default();
+            plan.items[at].set(&[field], own);
             plan.items[at].mode = Mode::Patch;
             plan.translated(
                 at,
@@ -116,12 +114,8 @@ pub fn leave_out(plan: &mut Plan) {
                 "",
             );
         } else if is_own(item, &accounts) {
-            let added = Vec::from_iter(
-                item.list("/subjects")
-                    .iter()
-                    .filter(|subject| is_added(subject))
-                    .map(|subject| text(subject, "/name")),
-            );
+            let subjects = RoleBinding::new(&item.object).subjects();
+            let added = Vec::from_iter(subjects.iter().filter(is_added).map(Subject::name));
             if !added.is_empty() {
                 let message = format!("Sampan's binding of this name lacks {}.", added.join(", "));
                 plan.note(Section::Attention, at, &message, "Create a binding of your own.");
@@ -138,7 +132,7 @@ pub fn leave_out(plan: &mut Plan) {
             plan.fails(at, message, "Write a Deployment or a DaemonSet for it.");
         } else if is_derived(item, plan) {
             plan.items[at].fate = Fate::Derived;
-        } else if item.group() == "snapshot.storage.k8s.io" && item.text("/kind") != "VolumeSnapshotClass" {
+        } else if item.group() == "snapshot.storage.k8s.io" && item.any_kind() != "VolumeSnapshotClass" {
             let message = "Snapshots of volumes are not copied: the copy would take a new snapshot. Their data stays where it is.";
             plan.fails(
                 at,

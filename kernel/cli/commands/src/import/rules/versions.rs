@@ -1,8 +1,12 @@
 //! Keeps the version that a workload runs, where that is not the one in its template.
-use crate::import::{
-    item::{Fate, Item, Mode},
-    plan::Plan,
+use crate::{
+    any_object::STATUS,
+    import::{
+        item::{Fate, Item, LABELS, Mode},
+        plan::Plan,
+    },
 };
+use sampan_api::views::{DeploymentSpec, ReplicaSetSpec};
 use serde::Deserialize;
 use std::collections::HashMap;
 
@@ -20,12 +24,12 @@ struct Status {
 
 /// Returns whether a workload would not get the pods that it has from its template alone.
 fn needs_history(workload: &Item) -> bool {
-    let Ok(status) = json_view::read::<Status>(workload.at("/status")) else {
+    let Ok(status) = json_view::read::<Status>(&workload.object[STATUS]) else {
         return true;
     };
 
     // Until its controller has seen the last change, the status counts the pods of the template before as updated.
-    let generation = workload.at("/metadata/generation").as_i64().unwrap_or(0);
+    let generation = workload.metadata().generation();
     let has_pods = status.replicas > 0 || status.current_number_scheduled > 0;
     if has_pods && (1..generation).contains(&status.observed_generation) {
         return true;
@@ -34,7 +38,7 @@ fn needs_history(workload: &Item) -> bool {
     let has_old_pods = status.updated_replicas < status.replicas;
     match workload.kind() {
         // A paused Deployment creates no ReplicaSet.
-        "Deployment" => has_old_pods || (workload.at("/spec/paused") == true && status.replicas > 0),
+        "Deployment" => has_old_pods || (DeploymentSpec::new(workload.spec()).paused() && status.replicas > 0),
         "StatefulSet" => has_old_pods && status.current_revision != status.update_revision,
         _ => status.updated_number_scheduled < status.current_number_scheduled,
     }
@@ -42,9 +46,8 @@ fn needs_history(workload: &Item) -> bool {
 
 pub fn keep(plan: &mut Plan) {
     let mut active = HashMap::<_, Vec<_>>::new();
-    for at in
-        plan.select(|item| item.kind() == "ReplicaSet" && item.fate == Fate::Derived && item.at("/spec/replicas") != 0)
-    {
+    let is_derived_set = |item: &Item| item.kind() == "ReplicaSet" && item.fate == Fate::Derived;
+    for at in plan.select(|item| is_derived_set(item) && ReplicaSetSpec::new(item.spec()).replicas() != 0) {
         active
             .entry(plan.owner(plan.items[at].controller()))
             .or_default()
@@ -63,9 +66,10 @@ pub fn keep(plan: &mut Plan) {
 /// Lets a ReplicaSet move ahead of its Deployment, which adopts it and goes on with the rollout where that stood.
 fn bring_along(plan: &mut Plan, at: usize) {
     let set = &mut plan.items[at];
-    let labels = set.at("/spec/template/metadata/labels").clone();
-    set.set("/metadata/labels", labels);
-    (set.fate, set.mode) = (Fate::Unchanged, Mode::BeforeOwner);
+    let labels = set.pod().metadata().labels().json().clone();
+    set.set(LABELS, labels);
+    set.fate = Fate::Unchanged;
+    set.mode = Mode::BeforeOwner;
 
     let message = "The ReplicaSet moves too, since the rollout of its Deployment is paused or incomplete.";
     plan.translated(at, message, "");

@@ -21,7 +21,7 @@ pub fn controller(namespace: &str, name: &str, flags: &str) -> String {
     deployment.to_string()
 }
 
-fn ingress(name: &str, hosts: &[&str]) -> String {
+pub fn ingress(name: &str, hosts: &[&str]) -> String {
     let rules = Vec::from_iter(hosts.iter().map(|host| json!({"host": host})));
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": name}, "spec": {"rules": rules}}).to_string()
 }
@@ -62,13 +62,13 @@ fn custom(version: &str, kind: &str) -> String {
     format!("{{apiVersion: {version}, kind: {kind}, metadata: {{name: x}}}}")
 }
 
-fn cilium(data: &str) -> String {
+pub fn cilium(data: &str) -> String {
     format!(
         "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: cilium-config, namespace: kube-system}}, data: {data}}}"
     )
 }
 
-fn nginx(flags: &str) -> String {
+pub fn nginx(flags: &str) -> String {
     let flags = format!("/nginx-ingress-controller --watch-ingress-without-class {flags}");
     controller("edge", "nginx", &flags)
 }

@@ -8,7 +8,7 @@ use crate::import::{
         programs::{TRAEFIK, program, program_of},
     },
 };
-use sampan_manifests::doc::{list, text};
+use sampan_api::views::{PodTemplateSpec, VolumeMount, WrongType};
 use std::collections::BTreeSet;
 
 /// The words before the flags.
@@ -60,18 +60,21 @@ impl Controller {
             is_traefik: program(workload) == Some(TRAEFIK),
             ..Controller::default()
         };
+        if let Err(wrong) = PodTemplateSpec::checked(workload.pod().json()) {
+            controller.unreadable(&wrong);
+        }
+
         let mut has_program = false;
-        for container in list(workload.pod(), "/spec/containers") {
+        for container in workload.pod().spec().containers() {
             if program_of(container).is_none() || std::mem::replace(&mut has_program, true) {
-                controller.unknown(&format!("container-{}", text(container, "/name")));
+                controller.unknown(&format!("container-{}", container.name()));
                 continue;
             }
-            let words = list(container, "/command").iter().chain(list(container, "/args"));
-            let words = words.map(|word| word.as_str().unwrap_or_default());
+
+            let words = container.command().iter().chain(container.args());
             controller.arguments = arguments(words.skip_while(|word| PROGRAMS.has(word, "")));
 
-            let paths = list(container, "/volumeMounts").iter();
-            for path in paths.map(|mount| text(mount, "/mountPath")) {
+            for path in container.volume_mounts().iter().map(VolumeMount::mount_path) {
                 if !MOUNTS.has(path, "") {
                     controller.unknown(&format!("mount{path}"));
                 }
@@ -106,8 +109,15 @@ impl Controller {
         self.doubts.push(Doubt { cause, message, next });
     }
 
+    /// Notes settings of the wrong type. No validation sees them, since the controller does not move.
+    pub fn unreadable(&mut self, wrong: &WrongType) {
+        let message = format!("The import cannot read a setting of this ingress controller: {wrong}.");
+        self.doubt("types", &message, "Correct it in the export.");
+    }
+
     pub fn doubt(&mut self, setting: &str, message: &str, next: &'static str) {
-        let (cause, message) = (Item::setting_of(&self.workload_id, setting), message.to_owned());
+        let cause = Item::setting_of(&self.workload_id, setting);
+        let message = message.to_owned();
         self.doubts.push(Doubt { cause, message, next });
     }
 

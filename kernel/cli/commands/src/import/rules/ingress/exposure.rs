@@ -1,12 +1,14 @@
 //! Finds out who could reach an ingress controller, and lets its Services lead to Sampan's proxy.
 use super::controller::{Controller, Doubt};
-use crate::import::{
-    item::Item,
-    plan::{Plan, Section},
-    rules::{allow_list::AllowList, balancers::pool_addresses},
+use crate::{
+    any_object::{METADATA, SPEC},
+    import::{
+        item::{ANNOTATIONS as ANNOTATION_PATH, Item},
+        plan::{Plan, Section},
+        rules::{allow_list::AllowList, balancers::pool_addresses},
+    },
 };
-use sampan_manifests::doc::{entries, list, number, text};
-use serde_json::Value;
+use sampan_api::views::{Container, ContainerPort, IntOrString, Node, ObjectMeta, ServicePort, ServiceSpec};
 use std::{collections::BTreeMap, net::Ipv4Addr};
 
 pub const ADD_RANGES: &str =
@@ -30,21 +32,21 @@ const CLASSES: AllowList = AllowList("io.cilium/* metallb* kube-vip*");
 /// The container's port behind each of the ports 80 and 443 that all clients could reach.
 pub type Ports = BTreeMap<i64, i64>;
 
-fn is_web(port: &Value) -> bool {
-    WEB_PORTS.contains(&number(port, "/port")) && port["protocol"] != "UDP"
+fn is_web(port: &ServicePort<'_>) -> bool {
+    WEB_PORTS.contains(&port.port()) && port.protocol() != ServicePort::PROTOCOL_UDP
 }
 
-fn container_ports(workload: &Item) -> impl Iterator<Item = &Value> {
-    workload.containers().flat_map(|container| list(container, "/ports"))
+fn container_ports(workload: &Item) -> impl Iterator<Item = ContainerPort<'_>> {
+    workload.containers().flat_map(Container::ports)
 }
 
-fn target(port: &Value, workload: &Item) -> i64 {
-    match &port["targetPort"] {
-        Value::Null => number(port, "/port"),
-        Value::Number(_) => number(port, "/targetPort"),
-        name => container_ports(workload)
-            .find(|own| own["name"] == *name)
-            .map_or(0, |own| number(own, "/containerPort")),
+fn target(port: ServicePort<'_>, workload: &Item) -> i64 {
+    match port.target_port() {
+        None => port.port(),
+        Some(IntOrString::Int(number)) => number,
+        Some(IntOrString::String(name)) => container_ports(workload)
+            .find(|own| own.has(ContainerPort::NAME) && own.name() == name)
+            .map_or(0, ContainerPort::container_port),
     }
 }
 
@@ -52,29 +54,38 @@ fn target(port: &Value, workload: &Item) -> i64 {
 fn is_behind_nodes(plan: &Plan, service: &Item) -> bool {
     let is_public = |address: &str| address.parse().is_ok_and(|address: Ipv4Addr| !address.is_private());
     let nodes = plan.items.iter().filter(|item| item.kind() == "Node");
-    let mut of_nodes = nodes.flat_map(|node| node.list("/status/addresses"));
+    let mut of_nodes = nodes.flat_map(|node| Node::new(&node.object).status().addresses());
     let own = pool_addresses(plan, service);
-    !own.is_empty() && !own.iter().any(|one| is_public(one)) && of_nodes.any(|one| is_public(text(one, "/address")))
+    !own.is_empty() && !own.iter().any(|one| is_public(one)) && of_nodes.any(|one| is_public(one.address()))
 }
 
 fn is_for_all(plan: &Plan, service: &Item) -> bool {
-    let is_published = ["LoadBalancer", "NodePort"].contains(&service.text("/spec/type"))
-        || !service.list("/spec/externalIPs").is_empty();
-    let class = service.text("/spec/loadBalancerClass");
+    // Source ranges of the wrong type must not read as none.
+    let Ok(spec) = ServiceSpec::checked(service.spec()) else {
+        return false;
+    };
+
+    let is_published = ["LoadBalancer", "NodePort"].contains(&spec.type_()) || !spec.external_ips().is_empty();
+    let class = spec.load_balancer_class().unwrap_or_default();
     is_published
-        && service.list("/spec/loadBalancerSourceRanges").is_empty()
+        && spec.load_balancer_source_ranges().is_empty()
         && service.label(NODE_POOL).is_empty()
         && (class.is_empty() || CLASSES.has(class, ""))
-        && entries(&service.object, "/metadata/annotations").all(|(key, _)| ANNOTATIONS.has(key, ""))
+        && service
+            .metadata()
+            .annotations()
+            .keys()
+            .all(|key| ANNOTATIONS.has(key, ""))
         && !is_behind_nodes(plan, service)
 }
 
 fn host_ports(workload: &Item) -> Ports {
-    if workload.pod()["spec"]["hostNetwork"] == true {
+    if workload.pod().spec().host_network() {
         return WEB_PORTS.into_iter().map(|port| (port, port)).collect();
     }
-    let at_all_addresses = container_ports(workload).filter(|port| ["", "0.0.0.0"].contains(&text(port, "/hostIP")));
-    let ports = at_all_addresses.map(|port| (number(port, "/hostPort"), number(port, "/containerPort")));
+
+    let at_all_addresses = container_ports(workload).filter(|port| ["", "0.0.0.0"].contains(&port.host_ip()));
+    let ports = at_all_addresses.map(|port| (port.host_port(), port.container_port()));
     ports.filter(|(port, _)| WEB_PORTS.contains(port)).collect()
 }
 
@@ -85,11 +96,12 @@ pub fn read(plan: &mut Plan, controller: &mut Controller) -> Option<Ports> {
     let mut ports = host_ports(&workload);
     for service in services.iter().map(|at| &plan.items[*at]) {
         if is_for_all(plan, service) {
-            let own = service.list("/spec/ports").iter().filter(|port| is_web(port));
-            ports.extend(own.map(|port| (number(port, "/port"), target(port, &workload))));
+            let own = ServiceSpec::new(service.spec()).ports().iter().filter(is_web);
+            ports.extend(own.map(|port| (port.port(), target(port, &workload))));
         }
     }
-    let has_host_port = container_ports(&workload).any(|port| !port["hostPort"].is_null());
+
+    let has_host_port = container_ports(&workload).any(|port| port.has(ContainerPort::HOST_PORT));
     if ports.is_empty() && services.is_empty() && !has_host_port && !plan.is_whole() {
         return None;
     }
@@ -103,10 +115,16 @@ pub fn read(plan: &mut Plan, controller: &mut Controller) -> Option<Ports> {
             next: ADD_RANGES,
         });
     }
+
     for at in services {
         // The Service of the controller's webhook has the port 443 too.
-        let serves_routes = |port: &Value| is_web(port) && port["targetPort"] != "webhook";
-        if plan.items[at].list("/spec/ports").iter().any(serves_routes) {
+        let serves_routes =
+            |port: ServicePort<'_>| is_web(&port) && port.target_port() != Some(IntOrString::String("webhook"));
+        if ServiceSpec::new(plan.items[at].spec())
+            .ports()
+            .iter()
+            .any(serves_routes)
+        {
             lead_to_proxy(plan, at);
         } else if plan.items[at].moves() {
             let message =
@@ -120,31 +138,37 @@ pub fn read(plan: &mut Plan, controller: &mut Controller) -> Option<Ports> {
 /// Lets a controller's Service lead to Sampan's proxy, so that its name and its addresses stay.
 fn lead_to_proxy(plan: &mut Plan, at: usize) {
     let old = plan.items[at].clone();
-    let (mut ports, others): (Vec<_>, Vec<_>) = old.list("/spec/ports").iter().cloned().partition(is_web);
-    for port in &mut ports {
-        port["targetPort"] = port["port"].clone();
+    let spec = ServiceSpec::new(old.spec());
+
+    let mut ports = Vec::new();
+    for old_port in spec.ports().iter().filter(is_web) {
+        let mut port = old_port.json().clone();
+        port[ServicePort::TARGET_PORT] = old_port.port().into();
+        ports.push(port);
     }
-    if !others.is_empty() {
+    if ports.len() < spec.ports().len() {
         let message = "Sampan's proxy serves only the ports 80 and 443 of this Service.";
         let next = "Give the other ports Services of the type LoadBalancer.";
         plan.tell(Section::WillNotWork, &old.setting("ports"), message, next);
     }
 
-    let is_on_nodes = old.text("/spec/type") == "LoadBalancer"
+    let is_on_nodes = spec.type_() == ServiceSpec::TYPE_LOAD_BALANCER
         && pool_addresses(plan, &old).is_empty()
-        && old.text("/spec/loadBalancerIP").is_empty();
+        && spec.load_balancer_ip().is_empty();
+
     let service = &mut plan.items[at];
-    service.set("/spec/ports", ports);
-    service.remove("/spec", |field| {
-        ["selector", "externalTrafficPolicy", "healthCheckNodePort"].contains(&field)
-    });
-    service.remove("/metadata/annotations", |key| key.starts_with("meta.helm.sh/"));
-    service.remove("/metadata", |field| field == "managedFields");
+    service.set(&[SPEC, ServiceSpec::PORTS.name], ports);
+    service.remove(&[SPEC, ServiceSpec::SELECTOR.name]);
+    service.remove(&[SPEC, ServiceSpec::EXTERNAL_TRAFFIC_POLICY.name]);
+    service.remove(&[SPEC, ServiceSpec::HEALTH_CHECK_NODE_PORT.name]);
+    service.remove_where(ANNOTATION_PATH, |key| key.starts_with("meta.helm.sh/"));
+    service.remove(&[METADATA, ObjectMeta::MANAGED_FIELDS.name]);
     service.annotate("sampan.dev/proxy", "ingress");
+
     // The proxy has these ports of the nodes already.
     if is_on_nodes {
-        service.set("/spec/type", "NodePort");
-        service.remove("/spec", |field| field.contains("oadBalancer"));
+        service.set(&[SPEC, ServiceSpec::TYPE.name], ServiceSpec::TYPE_NODE_PORT);
+        service.remove_where(&[SPEC], |field| field.contains("oadBalancer"));
     }
 
     plan.revive(at);

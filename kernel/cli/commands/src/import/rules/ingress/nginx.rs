@@ -10,7 +10,7 @@ use crate::import::{
     rules::{allow_list::AllowList, programs::INGRESS_NGINX},
 };
 use network_annotations::nginx::config_map::{is_inherited, is_overridden, restricts};
-use sampan_manifests::doc::text_map;
+use sampan_api::views::IngressClassSpec;
 use std::collections::BTreeMap;
 
 const TRANSLATED_FLAGS: AllowList = AllowList(
@@ -73,7 +73,9 @@ fn read_classes(plan: &Plan, controller: &mut Controller) {
     let name = controller.value("ingress-class").unwrap_or("nginx").to_owned();
     let is_by_name = controller.value("ingress-class-by-name") == Some("true");
     let classes = plan.moving("IngressClass").into_iter().map(|at| &plan.items[at]);
-    let classes = classes.filter(|class| class.text("/spec/controller") == own || (is_by_name && class.name() == name));
+    let classes = classes.filter(|class| {
+        IngressClassSpec::new(class.spec()).controller() == own || (is_by_name && class.name() == name)
+    });
 
     controller.classes = classes.map(|class| class.name().to_owned()).collect();
     if controller.value("watch-ingress-without-class") == Some("true") {
@@ -102,8 +104,12 @@ fn read_config_map(plan: &mut Plan, controller: &mut Controller) -> BTreeMap<Str
     };
     plan.items[at].fate = Fate::Replaced(INGRESS_NGINX);
 
-    let mut settings = text_map(&plan.items[at].object, "/data");
+    let settings = plan.items[at].settings();
+    let mut settings = settings
+        .inspect_err(|wrong| controller.unreadable(wrong))
+        .unwrap_or_default();
     settings.retain(|_, value| !value.is_empty());
+
     let mut dropped = Vec::new();
     for (key, value) in settings.extract_if(.., |key, _| !is_inherited(key)) {
         if HARMLESS_KEYS.has(&key, &value) {
@@ -112,6 +118,7 @@ fn read_config_map(plan: &mut Plan, controller: &mut Controller) -> BTreeMap<Str
             controller.unknown_as(plan.items[at].setting(&key));
         }
     }
+
     if !dropped.is_empty() {
         let message = format!(
             "These settings of ingress-nginx keep nobody out, and are not carried over: {}.",

@@ -5,19 +5,20 @@ use crate::import::{
     plan::Plan,
 };
 use network_annotations::ingress::{CLASS, CONTROLLER, class_name};
+use sampan_api::views::{IngressClassSpec, IngressSpec};
 use sampan_manifests::doc::text;
 use std::collections::BTreeSet;
 
 pub const GATEWAY_CONTROLLER: &str = "sampan.dev/gateway";
 
 pub fn class_of(ingress: &Item) -> &str {
-    class_name(ingress.at("/spec"), Some(ingress.annotation(CLASS))).unwrap_or_default()
+    class_name(ingress.spec(), Some(ingress.annotation(CLASS))).unwrap_or_default()
 }
 
 /// Returns the hosts of an Ingress. The empty one stands for any.
 pub fn hosts_of(ingress: &Item) -> BTreeSet<String> {
-    let rules = ingress.list("/spec/rules");
-    let hosts = rules.iter().map(|rule| text(rule, "/host").to_owned());
+    let rules = IngressSpec::new(ingress.spec()).rules();
+    let hosts = rules.iter().map(|rule| rule.host().to_owned());
     hosts.chain(rules.is_empty().then(String::new)).collect()
 }
 
@@ -31,15 +32,16 @@ pub struct Routes {
 impl Routes {
     /// Returns all routes that Sampan's proxy takes over.
     pub fn all(plan: &Plan) -> Self {
-        let names = |field: &str, controller: &str| {
-            let classes = plan.items.iter().filter(|item| item.text(field) == controller);
+        let names = |is_of_proxy: fn(&Item) -> bool| {
+            let classes = plan.items.iter().filter(|item| is_of_proxy(item));
             BTreeSet::from_iter(classes.map(|class| class.name().to_owned()))
         };
-        let mut classes = names("/spec/controller", CONTROLLER);
+
+        let mut classes = names(|class| IngressClassSpec::new(class.spec()).controller() == CONTROLLER);
         classes.insert(String::new());
         Routes {
             classes,
-            gateway_classes: names("/spec/controllerName", GATEWAY_CONTROLLER),
+            gateway_classes: names(|class| class.text("/spec/controllerName") == GATEWAY_CONTROLLER),
         }
     }
 

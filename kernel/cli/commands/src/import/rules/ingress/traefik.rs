@@ -10,7 +10,7 @@ use crate::import::{
     rules::allow_list::{AllowList, Argument},
 };
 use network_annotations::{Meaning, ingress::meaning};
-use sampan_manifests::doc::{list, text};
+use sampan_api::views::{HTTPIngressPath, IngressClassSpec, IngressSpec, ServiceSpec};
 use std::collections::BTreeMap;
 
 const PROVIDER: &str = "providers.kubernetesingress";
@@ -40,7 +40,8 @@ type EntryPoints = BTreeMap<String, BTreeMap<String, String>>;
 
 pub fn read(plan: &mut Plan, controller: &mut Controller, ports: Option<&Ports>) {
     let classes = plan.moving("IngressClass").into_iter().map(|at| &plan.items[at]);
-    let classes = classes.filter(|class| class.text("/spec/controller") == "traefik.io/ingress-controller");
+    let classes =
+        classes.filter(|class| IngressClassSpec::new(class.spec()).controller() == "traefik.io/ingress-controller");
     controller.classes = classes.map(|class| class.name().to_owned()).collect();
     controller.classes.insert(String::new());
     "traefik".clone_into(&mut controller.annotated_class);
@@ -87,7 +88,8 @@ fn hold_overlaps(plan: &mut Plan, controller: &Controller) {
         if controller.classes.contains(class_of(ingress))
             && network_annotations::of(&ingress.object).any(takes_requests)
         {
-            let (cause, hosts) = (ingress.setting("hosts"), hosts_of(ingress));
+            let cause = ingress.setting("hosts");
+            let hosts = hosts_of(ingress);
             let message = "This Ingress has a restriction or a priority that Sampan lacks. Another one of its hosts could serve what Traefik gave to it.";
             let next = "Give the other Ingresses of these hosts the restrictions that they need. In Traefik the prefix /admin also matches /admin.php.";
             hold_hosts(plan, &cause, hosts, message, next);
@@ -97,25 +99,18 @@ fn hold_overlaps(plan: &mut Plan, controller: &Controller) {
 
 fn hold_external_names(plan: &mut Plan, controller: &Controller) {
     let has_external_name = |ingress: &Item| {
-        let paths = ingress
-            .list("/spec/rules")
-            .iter()
-            .flat_map(|rule| list(rule, "/http/paths"));
-        let backends = paths
-            .map(|path| &path["backend"])
-            .chain([ingress.at("/spec/defaultBackend")]);
-        let mut services = backends.filter_map(|backend| {
-            plan.find(&format!(
-                "service/{}/{}",
-                ingress.namespace(),
-                text(backend, "/service/name")
-            ))
-        });
-        services.any(|service| service.text("/spec/type") == "ExternalName")
+        let spec = IngressSpec::new(ingress.spec());
+        let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
+        let backends = paths.map(HTTPIngressPath::backend).chain([spec.default_backend()]);
+        let ids = backends.map(|backend| format!("service/{}/{}", ingress.namespace(), backend.service().name()));
+        let mut services = ids.filter_map(|id| plan.find(&id));
+        services.any(|service| ServiceSpec::new(service.spec()).type_() == "ExternalName")
     };
+
     let is_own = |item: &Item| item.moves() && item.kind() == "Ingress" && controller.classes.contains(class_of(item));
     for at in plan.select(|item| is_own(item) && has_external_name(item)) {
-        let (cause, hosts) = (plan.items[at].setting("external-name"), hosts_of(&plan.items[at]));
+        let cause = plan.items[at].setting("external-name");
+        let hosts = hosts_of(&plan.items[at]);
         let message = "Traefik serves no path to a Service of the type ExternalName, and Sampan's proxy would.";
         hold_hosts(
             plan,

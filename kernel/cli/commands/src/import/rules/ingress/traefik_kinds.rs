@@ -36,11 +36,11 @@ fn host_of(rule: &str) -> Option<String> {
 
 /// Returns whether an object is the route to Traefik's dashboard on its internal entry point.
 fn is_dashboard(item: &Item) -> bool {
-    item.text("/kind") == "IngressRoute" && item.list("/spec/entryPoints") == ["traefik"]
+    item.any_kind() == "IngressRoute" && item.list("/spec/entryPoints") == ["traefik"]
 }
 
 fn default_certificate(item: &Item) -> Option<(String, String)> {
-    let is_store = item.text("/kind") == "TLSStore" && item.name() == "default";
+    let is_store = item.any_kind() == "TLSStore" && item.name() == "default";
     let secret = item.text("/spec/defaultCertificate/secretName");
     (is_store && !secret.is_empty()).then(|| (item.namespace().to_owned(), secret.to_owned()))
 }
@@ -60,7 +60,7 @@ pub fn apply(plan: &mut Plan, controllers: &mut [Controller]) {
             continue;
         }
 
-        let kind = item.text("/kind");
+        let kind = item.any_kind();
         if NAMED_KINDS.has(kind, "") || kind == "TLSStore" || (kind == "TLSOption" && item.name() != "default") {
             plan.fails(
                 at,

@@ -1,8 +1,14 @@
 //! Turns one rule of a CiliumNetworkPolicy into the spec of a NetworkPolicy. Each error names the part without an exact equivalent,
 //! and a field that this module does not know is such a part.
 use ipnet::IpNet;
-use sampan_api::pod_model::cidr;
-use sampan_manifests::doc::{list, text};
+use sampan_api::{
+    pod_model::cidr,
+    views::{
+        IPBlock, LabelSelector, LabelSelectorRequirement, NetworkPolicyIngressRule, NetworkPolicyPort,
+        NetworkPolicySpec, WrongType,
+    },
+};
+use sampan_manifests::doc::text;
 use serde_json::{Value, json};
 
 type Translated<T> = Result<T, String>;
@@ -27,9 +33,18 @@ fn items<'a>(holder: &'a Value, field: &str) -> Translated<&'a [Value]> {
     }
 }
 
+fn wrong_type(wrong: WrongType) -> String {
+    format!("the type of {}", wrong.path)
+}
+
 /// Returns the selectors of pods and of namespaces that a selector of endpoints consists of.
 fn split(selector: &Value) -> Translated<(Value, Option<Value>)> {
-    only(selector, &["matchLabels", "matchExpressions"])?;
+    only(
+        selector,
+        &[LabelSelector::MATCH_LABELS.name, LabelSelector::MATCH_EXPRESSIONS.name],
+    )?;
+    let selector = LabelSelector::checked(selector).map_err(wrong_type)?;
+
     let mut parts = [json!({}), json!({})];
     let place = |key: &str| {
         let plain = key.strip_prefix("k8s:").or(key.strip_prefix("any:")).unwrap_or(key);
@@ -40,19 +55,25 @@ fn split(selector: &Value) -> Translated<(Value, Option<Value>)> {
             None => Ok((0, plain.to_owned())),
         }
     };
-    for (key, value) in selector["matchLabels"].as_object().into_iter().flatten() {
+
+    for (key, value) in selector.match_labels().json().as_object().into_iter().flatten() {
         let (part, key) = place(key)?;
-        let known = std::mem::replace(&mut parts[part]["matchLabels"][&key], value.clone());
+        let known = std::mem::replace(&mut parts[part][LabelSelector::MATCH_LABELS][&key], value.clone());
         if !known.is_null() && known != *value {
             return Err(format!("two values of the label {key}"));
         }
     }
-    for expression in list(selector, "/matchExpressions") {
-        only(expression, &["key", "operator", "values"])?;
-        let ((part, key), mut expression) = (place(text(expression, "/key"))?, expression.clone());
-        expression["key"] = key.into();
-        parts[part]["matchExpressions"] = [list(&parts[part], "/matchExpressions"), &[expression]].concat().into();
+
+    for expression in selector.match_expressions() {
+        only(expression.json(), &["key", "operator", "values"])?;
+        let (part, key) = place(expression.key())?;
+        let mut expression = expression.json().clone();
+        expression[LabelSelectorRequirement::KEY] = key.into();
+
+        let known = LabelSelector::new(&parts[part]).match_expressions().as_slice();
+        parts[part][LabelSelector::MATCH_EXPRESSIONS] = [known, &[expression]].concat().into();
     }
+
     let [pods, namespaces] = parts;
     Ok((pods, Some(namespaces).filter(|namespaces| *namespaces != json!({}))))
 }
@@ -83,7 +104,7 @@ pub fn block(range: &str, exceptions: &[Value], inside: Option<&[IpNet]>) -> Tra
     let exceptions = Vec::from_iter(exceptions.iter().cloned().chain(own));
     let mut block = json!({"cidr": range.to_string()});
     if !exceptions.is_empty() {
-        block["except"] = exceptions.into();
+        block[IPBlock::EXCEPT] = exceptions.into();
     }
     Ok(Some(json!({"ipBlock": block})))
 }
@@ -96,6 +117,7 @@ fn ports(rule: &Value) -> Translated<Vec<Value>> {
         if !group["rules"].is_null() && group["rules"] != json!({"dns": [{"matchPattern": "*"}]}) {
             return Err("rules for the content of requests".to_owned());
         }
+
         for port in Some(items(group, "ports")?)
             .filter(|ports| !ports.is_empty())
             .ok_or("toPorts without ports")?
@@ -104,20 +126,25 @@ fn ports(rule: &Value) -> Translated<Vec<Value>> {
             let name = port["port"]
                 .as_str()
                 .map_or_else(|| port["port"].to_string(), str::to_owned);
+
             let protocols = match text(port, "/protocol") {
+                "" if !port["protocol"].is_null() && port["protocol"] != "" => {
+                    return Err(format!("the protocol {}", port["protocol"]));
+                }
                 "" | "ANY" => &["TCP", "UDP", "SCTP"][..],
                 protocol @ ("TCP" | "UDP" | "SCTP") => &[protocol],
                 other => return Err(format!("the protocol {other}")),
             };
+
             for protocol in protocols {
                 let mut one = json!({"protocol": protocol});
                 match name.parse::<u16>() {
                     Ok(0) => {}
-                    Ok(number) => one["port"] = number.into(),
-                    Err(_) => one["port"] = name.as_str().into(),
+                    Ok(number) => one[NetworkPolicyPort::PORT] = number.into(),
+                    Err(_) => one[NetworkPolicyPort::PORT] = name.as_str().into(),
                 }
                 if port["endPort"].as_u64().is_some_and(|end| end > 0) {
-                    one["endPort"] = port["endPort"].clone();
+                    one[NetworkPolicyPort::END_PORT] = port["endPort"].clone();
                 }
                 all.push(one);
             }
@@ -131,16 +158,16 @@ fn allowance(rule: &Value, way: &str, inside: Option<&[IpNet]>) -> Translated<Op
     let [endpoints, ranges, sets, entities] =
         ["Endpoints", "CIDR", "CIDRSet", "Entities"].map(|name| format!("{way}{name}"));
     only(rule, &[&endpoints, &ranges, &sets, &entities, "toPorts"])?;
-    let (mut peers, mut is_any) = (
-        Vec::new(),
-        [&endpoints, &ranges, &sets, &entities]
-            .iter()
-            .all(|field| rule[field.as_str()].is_null()),
-    );
+
+    let mut is_any = [&endpoints, &ranges, &sets, &entities]
+        .iter()
+        .all(|field| rule[field.as_str()].is_null());
     let ports = ports(rule)?;
     if is_any && ports.is_empty() {
         return Ok(None);
     }
+
+    let mut peers = Vec::new();
     for selector in items(rule, &endpoints)? {
         peers.push(match split(selector)? {
             (pods, Some(namespaces)) => json!({"podSelector": pods, "namespaceSelector": namespaces}),
@@ -152,7 +179,8 @@ fn allowance(rule: &Value, way: &str, inside: Option<&[IpNet]>) -> Translated<Op
     }
     for set in items(rule, &sets)? {
         only(set, &["cidr", "except"])?;
-        peers.extend(block(text(set, "/cidr"), list(set, "/except"), inside)?);
+        let set = IPBlock::checked(set).map_err(wrong_type)?;
+        peers.extend(block(set.cidr(), set.except().as_slice(), inside)?);
     }
     for entity in items(rule, &entities)? {
         match entity.as_str().unwrap_or_default() {
@@ -165,12 +193,13 @@ fn allowance(rule: &Value, way: &str, inside: Option<&[IpNet]>) -> Translated<Op
             _ => return Err(format!("the entity {entity}")),
         }
     }
+
     let mut allowed = json!({});
     if !is_any {
         allowed[way] = peers.clone().into();
     }
     if !ports.is_empty() {
-        allowed["ports"] = ports.into();
+        allowed[NetworkPolicyIngressRule::PORTS] = ports.into();
     }
     Ok((is_any || !peers.is_empty()).then_some(allowed))
 }
@@ -181,7 +210,9 @@ pub fn translate(rule: &Value, inside: Option<&[IpNet]>) -> Translated<Value> {
         rule,
         &["endpointSelector", "ingress", "egress", "description", "labels"],
     )?;
-    let (mut spec, mut types) = (json!({"podSelector": own_pods(rule)?}), Vec::new());
+
+    let mut spec = json!({"podSelector": own_pods(rule)?});
+    let mut types = Vec::new();
     for (direction, way, name) in [("ingress", "from", "Ingress"), ("egress", "to", "Egress")] {
         let rules = items(rule, direction)?;
         if !rules.is_empty() {
@@ -190,9 +221,10 @@ pub fn translate(rule: &Value, inside: Option<&[IpNet]>) -> Translated<Value> {
             types.push(name);
         }
     }
+
     if types.is_empty() {
         return Err("a rule without ingress and egress".to_owned());
     }
-    spec["policyTypes"] = types.into();
+    spec[NetworkPolicySpec::POLICY_TYPES] = types.into();
     Ok(spec)
 }

@@ -7,7 +7,7 @@ use crate::import::{
         components::CILIUM,
     },
 };
-use sampan_manifests::doc::{list, text, text_map};
+use sampan_api::views::{PodTemplateSpec, WrongType};
 
 /// Records, addresses, and sets that act only where a policy names them. `balancers` judges pools, announcements and BGP.
 const HARMLESS_KINDS: AllowList = AllowList(
@@ -35,8 +35,8 @@ pub fn is_unknown_kind(item: &Item) -> bool {
             .iter()
             .any(|end| item.group().ends_with(end));
     // Cilium makes one for each of its Ingresses and Gateways.
-    let is_generated = item.text("/kind") == "CiliumEnvoyConfig" && !item.list("/metadata/ownerReferences").is_empty();
-    is_of_plugin && !is_generated && !HARMLESS_KINDS.has(item.text("/kind"), "")
+    let is_generated = item.any_kind() == "CiliumEnvoyConfig" && !item.metadata().owner_references().is_empty();
+    is_of_plugin && !is_generated && !HARMLESS_KINDS.has(item.any_kind(), "")
 }
 
 pub fn cilium_settings(plan: &Plan) -> Vec<usize> {
@@ -46,20 +46,19 @@ pub fn cilium_settings(plan: &Plan) -> Vec<usize> {
 /// Returns the flags and the variables of Cilium's agent in a workload, under the names that they have in the ConfigMap.
 fn agent_settings(workload: &Item) -> Vec<(String, String)> {
     let mut settings = Vec::new();
-    for container in list(workload.pod(), "/spec/containers") {
-        let words = list(container, "/command").iter().chain(list(container, "/args"));
-        let flags = arguments(words.filter_map(|word| word.as_str()));
-        if container["name"] != "cilium-agent" && !flags.iter().any(|flag| flag.name.ends_with("cilium-agent")) {
+    for container in workload.pod().spec().containers() {
+        let flags = arguments(container.command().iter().chain(container.args()));
+        if container.name() != "cilium-agent" && !flags.iter().any(|flag| flag.name.ends_with("cilium-agent")) {
             continue;
         }
         settings.extend(flags.into_iter().map(|flag| (flag.name, flag.value)));
 
-        for variable in list(container, "/env") {
-            let name = text(variable, "/name").strip_prefix("CILIUM_");
-            let value = if variable["valueFrom"].is_null() {
-                text(variable, "/value")
-            } else {
+        for variable in container.env() {
+            let name = variable.name().strip_prefix("CILIUM_");
+            let value = if variable.value_from().is_set() {
                 "unknown"
+            } else {
+                variable.value()
             };
             settings.extend(name.map(|name| (name.to_lowercase().replace('_', "-"), value.to_owned())));
         }
@@ -67,14 +66,21 @@ fn agent_settings(workload: &Item) -> Vec<(String, String)> {
     settings
 }
 
+/// Returns the settings in Cilium's ConfigMap or DaemonSet.
+fn all_settings(holder: &Item) -> Result<Vec<(String, String)>, WrongType> {
+    PodTemplateSpec::checked(holder.pod().json())?;
+    Ok(holder.settings()?.into_iter().chain(agent_settings(holder)).collect())
+}
+
 pub fn hold_for_settings(plan: &mut Plan) {
     let is_agent = |item: &Item| item.fate == Fate::Replaced(CILIUM) && item.kind() == "DaemonSet";
     for at in [cilium_settings(plan), plan.select(is_agent)].concat() {
-        let holder = &plan.items[at];
-        for (key, value) in text_map(&holder.object, "/data")
-            .into_iter()
-            .chain(agent_settings(holder))
-        {
+        let settings = all_settings(&plan.items[at]);
+        let settings = settings
+            .inspect_err(|wrong| plan.hold_unreadable(at, wrong))
+            .unwrap_or_default();
+
+        for (key, value) in settings {
             let is_about_access = WORDS_OF_ACCESS.iter().any(|word| key.contains(word));
             if is_about_access && !["", "false"].contains(&value.as_str()) && !HARMLESS_SETTINGS.has(&key, &value) {
                 let message = "With this setting Cilium may deny more than its policies say. In Sampan a pod without a policy is open.";

@@ -1,7 +1,7 @@
 //! Finds the workloads whose pods a policy selects.
 use crate::import::plan::Plan;
 use label_selector::Selector;
-use sampan_manifests::doc::{entries, text};
+use sampan_api::views::{LabelSelector, LabelSelectorRequirement};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -31,7 +31,8 @@ impl Pods {
             .into_iter()
             .filter(|at| plan.items[*at].is_workload())
         {
-            let labels = entries(plan.items[at].pod(), "/metadata/labels").map(|(key, value)| format!("{key}={value}"));
+            let labels = plan.items[at].pod().metadata().labels().iter();
+            let labels = labels.map(|(key, value)| format!("{key}={value}"));
             for label in labels.chain([String::new()]) {
                 index
                     .entry((plan.items[at].namespace().to_owned(), label))
@@ -45,14 +46,16 @@ impl Pods {
     /// Returns the workloads that may have pods which a selector selects, with their controllers. A selector that cannot be
     /// read selects all.
     pub fn selected(&self, plan: &Plan, namespace: &str, mut selector: Value) -> Vec<usize> {
-        if let Some(Value::Object(labels)) = selector.get_mut("matchLabels") {
+        if let Some(Value::Object(labels)) = selector.get_mut(LabelSelector::MATCH_LABELS.name) {
             labels.retain(|key, _| !ADDED_LABELS.contains(&key.as_str()));
         }
-        if let Some(Value::Array(expressions)) = selector.get_mut("matchExpressions") {
-            expressions.retain(|expression| !ADDED_LABELS.contains(&text(expression, "/key")));
+        if let Some(Value::Array(expressions)) = selector.get_mut(LabelSelector::MATCH_EXPRESSIONS.name) {
+            expressions.retain(|expression| !ADDED_LABELS.contains(&LabelSelectorRequirement::new(expression).key()));
         }
         let parsed = Selector::deserialize(&selector).ok();
-        let labels = entries(&selector, "/matchLabels")
+
+        let labels = LabelSelector::new(&selector).match_labels().iter();
+        let labels = labels
             .filter(|_| parsed.is_some())
             .map(|(key, value)| format!("{key}={value}"));
         let lists = labels.chain([String::new()]).map(|label| {
@@ -60,19 +63,14 @@ impl Pods {
                 .get(&(namespace.to_owned(), label))
                 .map_or(&[][..], Vec::as_slice)
         });
+        let candidates = lists.min_by_key(|list| list.len()).unwrap_or_default();
+
         let matches = |at: &usize| {
-            let labels = &plan.items[*at].pod()["metadata"]["labels"];
+            let labels = plan.items[*at].pod().metadata().labels().json();
             parsed
                 .as_ref()
                 .is_none_or(|selector| selector.matches(|key| labels[key].as_str()))
         };
-        plan.with_controllers(
-            lists
-                .min_by_key(|list| list.len())
-                .unwrap_or_default()
-                .iter()
-                .copied()
-                .filter(matches),
-        )
+        plan.with_controllers(candidates.iter().copied().filter(matches))
     }
 }
