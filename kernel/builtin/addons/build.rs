@@ -9,15 +9,18 @@ use std::{
 };
 
 /// The files from which plugins outside of this repository are built, with the templates of the worlds.
-const SDK: [&str; 13] = [
+const SDK: [&str; 16] = [
     "plugins/Cargo.lock",
     "plugins/Cargo.toml",
     "plugins/model/cluster-model",
+    "plugins/model/ingress-model",
     "plugins/model/label-selector",
     "plugins/model/object-views/Cargo.toml",
     "plugins/model/object-views/src",
     "plugins/model/pod-model",
     "plugins/model/resource-name",
+    "plugins/model/scheduler-harness",
+    "plugins/model/world-scheduler",
     "plugins/sdk/Cargo.toml",
     "plugins/sdk/src",
     "plugins/worlds",

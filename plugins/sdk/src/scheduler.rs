@@ -54,28 +54,9 @@ pub use world_scheduler as bindings;
 
 pub use crate::lifecycle::{Description, description};
 pub use bindings::sampan::scheduler::types;
+pub use scheduler_harness::no_changes;
 
 use types::{Changes, Explanation, Placement, PodGroup};
-
-/// Returns an empty set of changes.
-pub fn no_changes() -> Changes {
-    Changes {
-        symbols: Vec::new(),
-        namespaces: Vec::new(),
-        namespaces_gone: Vec::new(),
-        budgets: Vec::new(),
-        budgets_gone: Vec::new(),
-        classes: Vec::new(),
-        nodes_gone: Vec::new(),
-        nodes: Vec::new(),
-        released: Vec::new(),
-        bound: Vec::new(),
-        ending: Vec::new(),
-        nominated: Vec::new(),
-        nominated_no_more: Vec::new(),
-        classes_gone: Vec::new(),
-    }
-}
 
 /// A policy that filters and scores nodes.
 ///

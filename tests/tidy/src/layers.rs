@@ -1,4 +1,5 @@
 //! The layers of the kernel: which crate may import which.
+use std::path::{Path, PathBuf};
 
 /// The folder of the microkernel.
 pub const CORE: &str = "kernel/core";
@@ -139,14 +140,23 @@ pub fn imports_past_the_model(metadata: &serde_json::Value) -> Vec<String> {
         let linked = dependencies.filter(|dependency| dependency["kind"].is_null());
         for path in linked.filter_map(|dependency| dependency["path"].as_str()) {
             let is_of_plugins = path.contains("/plugins/") && home.contains("/kernel/");
-            // `plugin test` runs the SDK's test harness.
-            let is_harness = package["name"] == "sampan-authoring" && path.ends_with("/sdk");
-            if (is_of_plugins || home.contains(MODEL)) && !path.contains(MODEL) && !is_harness {
+            if (is_of_plugins || home.contains(MODEL)) && !path.contains(MODEL) {
                 found.push(format!("{} imports {path}", package["name"]));
             }
         }
     }
     found
+}
+
+/// Returns the kernel's files that compile a file of `plugins/` with the attribute `path`, which no manifest shows.
+pub fn paths_into_plugins(root: &Path, files: &[(PathBuf, String)]) -> Vec<String> {
+    let kernel = root.join("kernel");
+    let reaches_up = |line: &str| line.trim_start().starts_with("#[path") && line.contains("../plugins/");
+
+    let found = files
+        .iter()
+        .filter(|(path, text)| path.starts_with(&kernel) && text.lines().any(reaches_up));
+    found.map(|(path, _)| path.display().to_string()).collect()
 }
 
 /// Returns the text of a file without the module of tests that ends it.

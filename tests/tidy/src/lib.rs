@@ -11,7 +11,7 @@ mod test_programs;
 
 pub use circles::all_circles;
 pub use features::{other_features, without_workspace_hack};
-pub use layers::{CLIENT, CORE, forbidden_imports, imports_past_the_model};
+pub use layers::{CLIENT, CORE, forbidden_imports, imports_past_the_model, paths_into_plugins};
 pub use pod_fields::{POD_DIR, test_names, untested_pod_fields};
 use std::{
     fs,

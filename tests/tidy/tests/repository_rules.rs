@@ -118,6 +118,18 @@ fn the_kernel_and_the_plugins_share_only_the_model() {
 }
 
 #[test]
+fn the_kernel_compiles_no_file_of_the_plugins() {
+    let root = tidy::root();
+    let attribute = "#[path = \"../../../plugins/sdk/src/time.rs\"]";
+    let example = (root.join("kernel/api/src/lib.rs"), attribute.to_owned());
+    assert_eq!(tidy::paths_into_plugins(&root, &[example]).len(), 1);
+    none(
+        "code of both belongs into a library in plugins/model",
+        tidy::paths_into_plugins(&root, &tidy::sources(&root)),
+    );
+}
+
+#[test]
 fn every_file_has_a_module_header() {
     none(
         "open each file with //!",

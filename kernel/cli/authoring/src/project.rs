@@ -121,10 +121,12 @@ fn check_name(name: &str, of: &str) -> Result<()> {
     if [
         "sampan-sdk",
         "cluster-model",
+        "ingress-model",
         "label-selector",
         "object-views",
         "pod-model",
         "resource-name",
+        "scheduler-harness",
         "serde",
         "serde-json",
         "base64",
@@ -313,7 +315,7 @@ mod tests {
             assert!(text("Cargo.toml").contains(&format!("default-features = false, features = [\"{world}\"]")));
             let members = text("vendor/plugins/Cargo.toml");
             assert!(
-                members.contains("\"sdk\"") && members.contains("\"worlds/scheduler\""),
+                members.contains("\"sdk\"") && members.contains("\"model/world-scheduler\""),
                 "{members}"
             );
             assert!(

@@ -1,8 +1,6 @@
 //! Plugins of the world `ingress`.
 mod bounds;
 mod check;
-#[path = "../../../../plugins/worlds/ingress/src/constructors.rs"]
-mod constructors;
 mod routing;
 
 pub use bounds::Bounds;
@@ -27,6 +25,8 @@ pub(crate) mod bindings {
 }
 
 pub use types::*;
+
+ingress_model::constructors!(types);
 
 pub(crate) use bindings::Ingress as IngressWorld;
 

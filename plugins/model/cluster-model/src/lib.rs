@@ -1,7 +1,11 @@
 //! The bookkeeping of a simulated cluster under the scheduler contract: bindings and nominations.
 //!
-//! The SDK's tests of schedulers and the kernel's replays both use it. They own the maps, which are public fields in the SDK,
+//! The harness of schedulers and the kernel's replays both use it. They own the maps, which are public fields in the harness,
 //! and each has a type of nomination that is generated from the contract.
+mod rng;
+
+pub use rng::Rng;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A bound pod.

@@ -10,7 +10,6 @@ mod ipam;
 mod network;
 #[cfg(feature = "scheduler")]
 pub mod placing;
-mod rng;
 #[cfg(feature = "storage")]
 pub mod storage;
 
@@ -24,4 +23,14 @@ pub use network::Routing02;
 pub use network::{Datapath, FakeNode, network_node};
 #[cfg(feature = "scheduler")]
 pub use placing::{cluster, node, pod};
-pub use rng::Rng;
+
+/// Numbers that repeat.
+///
+/// ```
+/// use sampan_sdk::testing::Rng;
+///
+/// let draws = |mut rng: Rng| (rng.below(100), rng.one(&["TCP", "UDP"]), rng.chance(50));
+/// assert_eq!(draws(Rng::new(7)), draws(Rng::new(7)));
+/// ```
+///
+pub use cluster_model::Rng;

@@ -2,9 +2,9 @@
 //! the same Rust types.
 #![allow(clippy::all, missing_docs)]
 
-mod constructors;
-
 use sampan::ingress::types;
+
+ingress_model::constructors!(types);
 
 wit_bindgen::generate!({
     path: ["../../../wit/lifecycle", "../../../wit/network", "../../../wit/ingress/0.2"],

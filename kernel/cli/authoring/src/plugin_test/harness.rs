@@ -5,9 +5,9 @@
 use anyhow::{Context, Result, anyhow};
 use sampan_api::plugin::World;
 use sampan_sandbox::{CallError, Limits, Loaded, PluginEngine, scheduler::SchedulerPlugin};
-use sampan_sdk::{
-    scheduler::types::{Changes, Explanation, Placement, Pod, PodGroup},
-    testing::placing::Subject,
+use scheduler_harness::{
+    Subject,
+    types::{Changes, Explanation, Placement, Pod, PodGroup},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -71,7 +71,7 @@ impl Component {
         &self.loaded
     }
 
-    /// Starts an instance for the SDK's tests.
+    /// Starts an instance for the harness of schedulers.
     ///
     /// # Errors
     /// If it cannot be started, or rejects its config.
@@ -108,7 +108,7 @@ pub struct Instance {
     took: Option<Duration>,
 }
 
-/// Converts between the generated types of the SDK and of the server, which have the same fields.
+/// Converts between the generated types of the harness and of the server, which have the same fields.
 fn over<T: DeserializeOwned>(value: &impl Serialize) -> Result<T, String> {
     let value = serde_json::to_value(value).and_then(serde_json::from_value);
     value.map_err(|error| format!("the contracts of SDK and server differ: {error}"))

@@ -18,7 +18,7 @@ use objects::Objects;
 use sampan_api::plugin::World;
 use sampan_output::{progress::size, terminal};
 use sampan_sandbox::Loaded;
-use sampan_sdk::testing::placing::{Report, Trace, fuzz, run as put_through};
+use scheduler_harness::{Report, Trace, fuzz, run as put_through};
 use std::{fs, io::Read, path::Path, sync::Arc, time::Duration};
 use transcript::Transcript;
 

@@ -1,6 +1,7 @@
 //! A small cluster for tests of single cases.
-use super::{Kernel, Native, NodeShape, PodShape, Subject, kernel::check, run::in_words};
+use super::{Kernel, Native, NodeShape, PodShape, Subject};
 use crate::scheduler::{Engine, Policy, Scheduler, types::PodGroup};
+use scheduler_harness::{check_form, in_words};
 
 /// A cluster whose pods are placed by a policy.
 ///
@@ -102,7 +103,7 @@ impl<P: Policy> Cluster<P> {
                 .subject
                 .place(asked, groups)
                 .unwrap_or_else(|error| panic!("{error}"));
-            let wrong = check::form(asked, &placement);
+            let wrong = check_form(asked, &placement);
             assert!(wrong.is_empty(), "{wrong:?}");
             let answered = &asked[..placement.nodes.len()];
             let wrong = self.kernel.apply(answered, &placement, 1);

@@ -1,6 +1,6 @@
 //! Generates traces from a seed.
 use super::{NodeShape, PodShape, Step, TaintShape, TolerationShape, Trace, node, pod};
-use crate::testing::Rng;
+use cluster_model::Rng;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ZONES: [&str; 3] = ["a", "b", "c"];

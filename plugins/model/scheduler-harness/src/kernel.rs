@@ -1,10 +1,10 @@
 //! Simulates the kernel's side of the contract: it stores the cluster, assigns numbers, and sends changes to a policy.
-pub(super) mod check;
+pub(crate) mod check;
 mod chunks;
 mod symbols;
 
 use super::{NodeShape, PodShape, Subject};
-use crate::scheduler::{
+use crate::{
     no_changes,
     types::{Bound, Changes, Namespace, Node, Nomination, Placement, Pod, PodClass},
 };
@@ -13,23 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use symbols::SymbolTable;
 
 /// The state of the simulated kernel.
-///
-/// ```
-/// use sampan_sdk::{scheduler::*, testing::{node, placing::{Kernel, Native, Subject}, pod}};
-/// # #[derive(Default)]
-/// # struct Mine;
-/// # impl Scheduler for Mine {
-/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
-/// #     fn score(&self, _: &Pod<'_>, _: &Node<'_>) -> i64 { 0 }
-/// # }
-///
-/// let (mut kernel, mut subject) = (Kernel::default(), Native::<Engine<Mine>>::new("{}").unwrap());
-/// let a = kernel.put_node(&node("a"));
-/// let pods = [kernel.waiting(1, &pod())];
-/// kernel.sync(&mut subject).unwrap();
-/// let problems = kernel.apply(&pods, &subject.place(&pods, &[]).unwrap(), 0);
-/// assert!(problems.is_empty() && kernel.pods_on(a).count() == 1);
-/// ```
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
     symbols: SymbolTable,

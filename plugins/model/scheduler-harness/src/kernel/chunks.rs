@@ -1,5 +1,5 @@
 //! Splits changes into calls of limited size, as the kernel does.
-use crate::scheduler::{no_changes, types::Changes};
+use crate::{no_changes, types::Changes};
 
 /// The maximum number of changes per call.
 const MOST_CHANGES: usize = 16_384;

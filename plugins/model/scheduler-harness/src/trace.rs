@@ -27,14 +27,6 @@ pub enum Step {
 }
 
 /// A sequence of steps.
-///
-/// ```
-/// use sampan_sdk::testing::{node, placing::{Step, Trace}};
-///
-/// let trace = Trace::read(r#"{"node": {"name": "a"}}"#).unwrap();
-/// assert_eq!(trace.steps, [Step::Node(node("a"))]);
-/// assert_eq!(Trace::read(&trace.write()), Ok(trace));
-/// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Trace {
     pub steps: Vec<Step>,

@@ -1,13 +1,6 @@
 //! Numbers that repeat, for tests with random objects.
 
 /// A pseudo-random number generator, for tests with random objects. The same seed gives the same numbers.
-///
-/// ```
-/// use sampan_sdk::testing::Rng;
-///
-/// let draws = |mut rng: Rng| (rng.below(100), rng.one(&["TCP", "UDP"]), rng.chance(50));
-/// assert_eq!(draws(Rng::new(7)), draws(Rng::new(7)));
-/// ```
 pub struct Rng(u64);
 
 impl Rng {

@@ -3,11 +3,8 @@ use super::{
     Kernel, NodeShape, PodShape, Subject,
     generate::{random_node, random_pod},
 };
-use crate::{
-    scheduler::types::{Pod, PodGroup},
-    testing::Rng,
-};
-use cluster_model::Placed;
+use crate::types::{Pod, PodGroup};
+use cluster_model::{Placed, Rng};
 
 /// Rounds of changes and pods per seed.
 const ROUNDS: usize = 40;
@@ -22,18 +19,6 @@ pub struct Finding {
 
 /// Applies random changes to a cluster. After each round these must agree: the policy that received every change, a
 /// fresh one that received the whole state at once, and the result of `explain` for a pod before it is placed.
-///
-/// ```
-/// use sampan_sdk::{scheduler::*, testing::placing::{Native, fuzz}};
-/// # #[derive(Default)]
-/// # struct Mine;
-/// # impl Scheduler for Mine {
-/// #     fn describe() -> Description { description("mine", "1.0.0", "") }
-/// #     fn score(&self, _: &Pod<'_>, _: &Node<'_>) -> i64 { 0 }
-/// # }
-///
-/// assert_eq!(fuzz(1, || Native::<Engine<Mine>>::new("{}")), Ok(()));
-/// ```
 ///
 /// # Errors
 /// Returns the first problem, or the error of the policy.

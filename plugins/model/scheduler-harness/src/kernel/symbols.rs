@@ -1,6 +1,6 @@
 //! Assigns symbols to texts, and converts nodes and classes to the contract's types.
 use super::super::{NodeShape, PodShape};
-use crate::scheduler::types::{
+use crate::types::{
     Amount, Effect, HostPort, Label, Named, Node, NodeTerm, Operator, PodClass, Protocol, Requirement, Resources,
     Taint, Toleration,
 };

@@ -1,6 +1,6 @@
 //! Checks answers as the kernel does before it carries them out. Written independently of the code that policies use.
 use super::Kernel;
-use crate::scheduler::types::{Effect, HostPort, Node, Placement, Pod, PodClass, Taint, Toleration, Unplaced};
+use crate::types::{Effect, HostPort, Node, Placement, Pod, PodClass, Taint, Toleration, Unplaced};
 use std::collections::BTreeMap;
 
 /// Checks the form of an answer, and returns its problems.

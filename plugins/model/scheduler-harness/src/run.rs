@@ -1,6 +1,6 @@
 //! Runs a policy on a trace and reports the results.
 use super::{Kernel, PodShape, Step, Subject, Trace};
-use crate::scheduler::types::{Placement, Pod, PodGroup, Refusal, Rule};
+use crate::types::{Placement, Pod, PodGroup, Refusal, Rule};
 use std::{
     collections::BTreeMap,
     fmt::Write,

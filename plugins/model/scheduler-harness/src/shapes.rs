@@ -3,11 +3,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A node.
-///
-/// ```
-/// let gpu = sampan_sdk::testing::node("gpu-1").milli_cpu(8000).label("zone", "a").taint("gpu", "", "NoSchedule");
-/// assert_eq!((gpu.milli_cpu, gpu.pods, gpu.taints.len()), (8000, 110, 1));
-/// ```
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct NodeShape {
@@ -52,11 +47,6 @@ pub struct TolerationShape {
 }
 
 /// A pod.
-///
-/// ```
-/// let training = sampan_sdk::testing::pod().memory(8 << 30).node_selector("zone", "a").tolerates("gpu");
-/// assert_eq!((training.milli_cpu, training.tolerations.len()), (100, 1));
-/// ```
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct PodShape {
