@@ -80,12 +80,13 @@ const IMPORTS: &[(&str, &str)] = &[
     ("manifests",   "yaml api printers patch system"),
     ("output",      "api printers kinds system manifests"),
     ("session",     "tls yaml api printers system manifests output"),
-    ("dashboard",   "api printers kinds addons builtin manifests session"),
+    ("health",      "api printers kinds addons builtin manifests session"),
+    ("dashboard",   "api printers kinds manifests session health"),
     ("daemon",      "tls images api state sandbox replica printers kinds auth server rest devices netlink \
                      client node-plugins data-plane network agent builtin system hosts manifests output session"),
     ("authoring",   "api sandbox printers patch worlds replay addons builtin manifests output"),
     ("commands",    "tls oci images api printers kinds patch snapshot-file replay addons builtin system manifests \
-                     output session dashboard authoring"),
+                     output session health dashboard authoring"),
     ("client-binary", "api commands"),
     ("sampan",      "tls yaml api shim wasm keeper data-plane builtin hosts output session daemon commands"),
 ];

@@ -1,4 +1,4 @@
-// Shows the reports of `src/problems`, which has all rules.
+// Shows the reports of `kernel/cli/health`, which has all rules.
 import { age, count, h } from "./dom.js";
 import { link, resourceOf } from "./route.js";
 /** @import { Problem, Reference } from "./api.js" */

@@ -4,14 +4,14 @@ use crate::{
     editing::{self, Edit},
     logs::{self, Logs},
     objects::{self, Target, may},
-    plugins,
-    problems::{self, Scope},
+    plugins, problems,
     response::{self, Response},
     search::{self, Search},
     streams::{self, Source},
 };
 use anyhow::{Context, Result, bail, ensure};
 use sampan_api::{KindInfo, kinds, rpc};
+use sampan_health::Scope;
 use sampan_manifests::custom_kinds;
 use sampan_session::{Session, dormant};
 use serde::Deserialize;

@@ -1,5 +1,5 @@
 //! Objects as rows of the page's tables: the cells of `get -o wide`, and what links objects. A row is much smaller than its object.
-use crate::{plugins, problems};
+use crate::plugins;
 use sampan_api::{KindInfo, plugin::ROLLED_BACK, pod_model::well_known, storage};
 use sampan_kinds::event::last_seen;
 use sampan_manifests::{
@@ -75,7 +75,7 @@ fn cells(doc: &Doc, now: Moment) -> Vec<String> {
 /// Returns the row of an object.
 pub fn of(doc: &Doc, now: Moment) -> Value {
     let mut row = json!({"uid": doc.uid(), "namespace": doc.namespace(), "name": doc.name(), "revision": doc.revision(),
-        "cells": cells(doc, now), "problem": problems::of(doc)});
+        "cells": cells(doc, now), "problem": sampan_health::of(doc)});
     match doc.built_in_kind() {
         "Event" => row["about"] = doc.at("/involvedObject").clone(),
         "Plugin" => row["plugin"] = plugin(doc),

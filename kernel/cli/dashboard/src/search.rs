@@ -1,8 +1,5 @@
 //! The search over the objects of all kinds. Servers have no index of words, so it reads their lists, within limits.
-use crate::{
-    problems,
-    response::{self, Response},
-};
+use crate::response::{self, Response};
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
 use sampan_api::{kinds, rpc};
@@ -49,7 +46,7 @@ impl Found {
         self.objects += 1;
         let Some(matched) = matched(doc, words) else { return };
         self.matches += 1;
-        let hit = || json!({"namespace": doc.namespace(), "name": doc.name(), "matched": matched, "problem": problems::of(doc)});
+        let hit = || json!({"namespace": doc.namespace(), "name": doc.name(), "matched": matched, "problem": sampan_health::of(doc)});
         if words.iter().any(|word| word == doc.name()) {
             self.hits.insert(0, hit());
             self.hits.truncate(MAX_HITS);

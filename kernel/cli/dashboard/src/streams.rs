@@ -2,7 +2,6 @@
 //!
 //! A browser opens only six connections to a server, so one response carries all watches of a view.
 use crate::{
-    heartbeat,
     response::{self, Chunks, Response},
     rows,
 };
@@ -11,7 +10,7 @@ use futures::future::join_all;
 use sampan_api::{Reason, rpc};
 use sampan_manifests::{custom_kinds, doc::Doc};
 use sampan_printers::Moment;
-use sampan_session::{PAGE, Session, WatchEvent, failure};
+use sampan_session::{PAGE, Session, WatchEvent, failure, heartbeat};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;

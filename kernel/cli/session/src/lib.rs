@@ -8,6 +8,7 @@ pub mod discovery;
 pub mod dormant;
 pub mod failure;
 mod global;
+pub mod heartbeat;
 pub mod owner_pods;
 pub mod plugin_upload;
 pub mod remote;

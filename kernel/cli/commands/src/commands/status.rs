@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use direct_routes::DirectRoutes;
 use sampan_api::{plugin, rpc, time::Timestamp};
-use sampan_dashboard::problems::{self, Report};
+use sampan_health::{self as problems, Report};
 use sampan_manifests::doc::{Doc, is_true};
 use sampan_output::{
     Table,

@@ -1,19 +1,16 @@
-//! Fills an inventory: once for `sampan status`, or by watches for the page.
+//! Fills an inventory: once for `sampan status`, or by watches for the dashboard.
 use super::{
     Problem, Report, backups,
     facts::Facts,
     inventory::{CUSTOM, Inventory, List, SERVERS, Scope, State},
     last_lines,
-};
-use crate::{
-    heartbeat,
-    response::{self, Response},
+    report::Verdict,
 };
 use anyhow::{Context, Result};
 use futures::future::join_all;
 use sampan_api::{definition, kinds, rpc};
 use sampan_manifests::doc::Doc;
-use sampan_session::{PAGE, Session, WatchEvent, failure};
+use sampan_session::{PAGE, Session, WatchEvent, failure, heartbeat};
 use serde_json::{Value, json};
 use std::{cell::RefCell, collections::HashSet, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -30,9 +27,6 @@ const FORBIDDEN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Time for all custom objects, which may wait for conversion webhooks.
 const CUSTOM_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Limit of the findings in each list of the page.
-const MAX_SHOWN: usize = 50;
 
 /// Checks a namespace, or with an empty one all, given the status of the servers.
 pub async fn check(servers: &rpc::StatusResponse, namespace: &str, session: &Session) -> Report {
@@ -62,47 +56,32 @@ pub async fn check(servers: &rpc::StatusResponse, namespace: &str, session: &Ses
     report
 }
 
-/// Returns lines of JSON, each a report. They come without changes too, so that the page notices if they stop.
-pub fn stream(scope: Scope, session: Session) -> Response {
-    response::streamed(move |chunks| async move {
-        let (sources, session) = (scope.sources(), &session);
-        let names = sources.iter().map(|(name, _)| *name).chain([SERVERS, CUSTOM]);
-        let lists = names.map(|name| (name, List::default())).collect();
-        let inventory = &RefCell::new(Inventory {
-            lists,
-            ..Inventory::default()
-        });
-        let watches = join_all(
-            sources
-                .iter()
-                .map(|(name, selection)| keep(name, selection, inventory, session)),
-        );
-        let outages = heartbeat::run(session, async |outage| inventory.borrow_mut().outage = outage);
-        let reports = async {
-            loop {
-                let line = for_page(Report::of(&inventory.borrow(), &scope), &scope, session);
-                let delay = if line["verdict"] == "loading" {
-                    LOADING_INTERVAL
-                } else {
-                    REPORT_INTERVAL
-                };
-                chunks.line(line).await;
-                sleep(delay).await;
-            }
-        };
-        let _: (_, (), (), ()) = tokio::join!(watches, outages, poll(&scope, inventory, session), reports);
-    })
-}
+/// Passes on a report again and again, also without changes, so that the receiver notices if they stop. Never returns.
+pub async fn watch(scope: &Scope, session: &Session, receive: impl AsyncFn(Report)) {
+    let sources = scope.sources();
+    let names = sources.iter().map(|(name, _)| *name).chain([SERVERS, CUSTOM]);
+    let inventory = &RefCell::new(Inventory {
+        lists: names.map(|name| (name, List::default())).collect(),
+        ..Inventory::default()
+    });
 
-fn for_page(mut report: Report, scope: &Scope, session: &Session) -> Value {
-    let totals = json!({"problems": report.problems.len(), "inProgress": report.in_progress.len()});
-    report.problems.truncate(MAX_SHOWN);
-    report.in_progress.truncate(MAX_SHOWN);
-    let mut line = json!(report);
-    (line["totals"], line["counts"]) = (totals, json!(report.counts));
-    line["backups"] = json!(report.backups);
-    (line["server"], line["namespace"]) = (json!(session.server), json!(scope.namespace));
-    line
+    let watches = sources
+        .iter()
+        .map(|(name, selection)| keep(name, selection, inventory, session));
+    let outages = heartbeat::run(session, async |outage| inventory.borrow_mut().outage = outage);
+    let reports = async {
+        loop {
+            let report = Report::of(&inventory.borrow(), scope);
+            let delay = match report.verdict {
+                Verdict::Loading => LOADING_INTERVAL,
+                _ => REPORT_INTERVAL,
+            };
+            receive(report).await;
+            sleep(delay).await;
+        }
+    };
+
+    let _: (_, (), (), ()) = tokio::join!(join_all(watches), outages, poll(scope, inventory, session), reports);
 }
 
 fn failed(error: &anyhow::Error) -> List {

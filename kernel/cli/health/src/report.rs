@@ -43,13 +43,15 @@ pub struct Report {
     pub not_checked: BTreeSet<String>,
     /// By resource, for complete lists.
     #[serde(skip)]
-    pub(super) counts: BTreeMap<&'static str, Count>,
+    pub counts: BTreeMap<&'static str, Count>,
+    /// A line for each server that takes snapshots.
     #[serde(skip)]
-    pub(super) backups: Vec<String>,
+    pub backups: Vec<String>,
 }
 
+/// The objects of one resource.
 #[derive(Debug, Serialize)]
-pub(super) struct Count {
+pub struct Count {
     all: usize,
     troubled: usize,
     /// The sum for nodes or pods.

@@ -48,7 +48,7 @@ pub struct Focus {
 }
 
 impl Focus {
-    pub fn is_of_kind(&self, kind: &str) -> bool {
+    pub(crate) fn is_of_kind(&self, kind: &str) -> bool {
         // Of the custom kinds, only that of the object is read.
         kinds::of_resource(&self.resource).map_or(kind != "Node", |own| own.kind == kind)
     }
@@ -56,7 +56,7 @@ impl Focus {
 
 impl Scope {
     /// Returns the built-in lists, by name.
-    pub fn sources(&self) -> Vec<(&'static str, rpc::Selection)> {
+    pub(crate) fn sources(&self) -> Vec<(&'static str, rpc::Selection)> {
         let events = |fields: &str| rpc::Selection::within("events", &self.namespace).with_fields(fields.to_owned());
         let objects = RESOURCES
             .iter()

@@ -1,6 +1,6 @@
 //! Notices that a cluster no longer answers. Watches do not: they are silent without changes, and reconnect by themselves.
+use crate::{Session, failure};
 use sampan_api::{DEFAULT_NAMESPACE, Key};
-use sampan_session::{Session, failure};
 use std::{pin::pin, time::Duration};
 
 /// Delay between two reads, and the time after which one is overdue.

@@ -1,8 +1,9 @@
-//! The problems of a cluster, for the page and for `sampan status`.
+//! The problems of a cluster, for the dashboard and for `sampan status`.
 //!
 //! `read` fills an `Inventory` with the `Facts` of each object. `status` has the rules that need only the object, `relations`
 //! those that need warnings or other objects, and `failures` those for what the nodes see fail. `report` groups the results and gives the verdict.
 mod backups;
+pub mod capacity;
 mod facts;
 mod failures;
 mod inventory;
@@ -19,11 +20,10 @@ mod versions;
 mod volume_backups;
 
 pub use backups::backups;
-pub(crate) use inventory::Scope;
-pub use read::check;
-pub(crate) use read::stream;
-pub use report::{Finding, Report};
-pub(crate) use status::of;
+pub use inventory::{Focus, Scope};
+pub use read::{check, watch};
+pub use report::{Count, Finding, Report};
+pub use status::of;
 
 use sampan_manifests::doc::text;
 use serde::Serialize;
@@ -45,8 +45,9 @@ enum Level {
     Past,
 }
 
+/// What is wrong with an object, or what it waits for.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Problem {
+pub struct Problem {
     level: Level,
     reason: String,
     message: String,

@@ -51,7 +51,7 @@ mod tests {
         let advice = |image: String| {
             let spec = json!({"template": {"spec": {"containers": [{"image": image}]}}});
             let set = Doc::new(json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "spec": spec})).unwrap();
-            super::super::of(&set).map(|problem| problem.message)
+            crate::of(&set).map(|problem| problem.message)
         };
         for ((repository, component), command) in [(SHIPPER_IMAGE, SHIP), (WORKER_IMAGE, JOIN)] {
             assert_eq!(advice(format!("{repository}:{}", &hex_digest(component)[..12])), None);
