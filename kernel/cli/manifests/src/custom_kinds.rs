@@ -7,6 +7,7 @@ use sampan_api::{
     ApiError, KindInfo, Object,
     definition::{self, Definition},
     kinds, rpc,
+    views::CustomResourceDefinition,
 };
 use sampan_printers::columns::CustomColumns;
 use serde_json::Value;
@@ -89,7 +90,8 @@ pub fn register_definition(manifest: &Value) {
 }
 
 pub fn is_definition(manifest: &Value) -> bool {
-    manifest["kind"] == "CustomResourceDefinition" && manifest["apiVersion"] == "apiextensions.k8s.io/v1"
+    let object = CustomResourceDefinition::new(manifest);
+    object.kind() == "CustomResourceDefinition" && object.api_version() == "apiextensions.k8s.io/v1"
 }
 
 /// Converts the versions of custom kinds, of which each kind has its preferred one first.

@@ -1,10 +1,75 @@
 //! API objects on the client: a JSON tree and its kind.
 use crate::custom_kinds;
-use sampan_api::{ApiError, Key, KindInfo, plan::POLICY_ANNOTATION, pod_model::conditions, rpc};
+use sampan_api::{
+    ApiError, Key, KindInfo,
+    plan::POLICY_ANNOTATION,
+    pod_model::conditions,
+    rpc,
+    views::{Condition, Map, ObjectMeta, OwnerReference, Pod},
+};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 pub use sampan_api::meta::LAST_APPLIED;
 pub use sampan_printers::json::{at, condition, entries, is_true, list, number, plain, text, text_map, texts, typed};
+
+/// The fields that objects of all kinds have in the same places as a pod, also custom ones.
+#[derive(Clone, Copy, Debug)]
+pub struct AnyObject<'a>(Pod<'a>);
+
+impl<'a> AnyObject<'a> {
+    /// The names of the fields, for writes.
+    pub const API_VERSION: &'static str = Pod::API_VERSION.name;
+    pub const KIND: &'static str = Pod::KIND.name;
+    pub const METADATA: &'static str = Pod::METADATA.name;
+    pub const STATUS: &'static str = Pod::STATUS.name;
+
+    pub fn new(value: &'a Value) -> Self {
+        AnyObject(Pod::new(value))
+    }
+
+    pub fn json(self) -> &'a Value {
+        self.0.json()
+    }
+
+    pub fn api_version(self) -> &'a str {
+        self.0.api_version()
+    }
+
+    pub fn kind(self) -> &'a str {
+        self.0.kind()
+    }
+
+    pub fn metadata(self) -> ObjectMeta<'a> {
+        self.0.metadata()
+    }
+
+    /// Returns the time of the creation in RFC 3339, or an empty text.
+    pub fn created(self) -> &'a str {
+        self.metadata().creation_timestamp().unwrap_or_default()
+    }
+
+    /// Returns the owner reference of the object's controller.
+    pub fn controller(self) -> Option<OwnerReference<'a>> {
+        let mut owners = self.metadata().owner_references().iter();
+        owners.find(|owner| owner.controller() == Some(true))
+    }
+
+    /// Returns the status as JSON, since each kind has its own.
+    pub fn status(self) -> &'a Value {
+        self.0.status().json()
+    }
+
+    /// Returns the condition of that type. Its fields are empty if there is none.
+    pub fn condition(self, name: &str) -> Condition<'a> {
+        Condition::new(condition(self.json(), name))
+    }
+}
+
+/// Returns a copy of labels or annotations, as selectors take them.
+pub fn owned_texts<'a>(map: Map<'a, &'a str>) -> BTreeMap<String, String> {
+    text_map(map.json(), "")
+}
 
 /// An object and its kind. Missing fields read as empty.
 #[derive(Clone, Debug)]
@@ -17,7 +82,8 @@ impl Doc {
     /// # Errors
     /// `BadRequest` if the kind is unknown.
     pub fn new(value: Value) -> Result<Self, ApiError> {
-        let kind = custom_kinds::of_manifest(text(&value, "/apiVersion"), text(&value, "/kind"))?;
+        let object = AnyObject::new(&value);
+        let kind = custom_kinds::of_manifest(object.api_version(), object.kind())?;
         Ok(Doc { kind, value })
     }
 
@@ -34,8 +100,8 @@ impl Doc {
     /// Returns the object without the owners of its fields, which are longer than the fields.
     #[must_use]
     pub fn without_managed_fields(mut self) -> Self {
-        if let Some(Value::Object(metadata)) = self.value.get_mut("metadata") {
-            metadata.remove("managedFields");
+        if let Some(Value::Object(metadata)) = self.value.get_mut(AnyObject::METADATA) {
+            metadata.remove(ObjectMeta::MANAGED_FIELDS.name);
         }
         self
     }
@@ -44,32 +110,41 @@ impl Doc {
     #[must_use]
     pub fn with_policy_annotation(mut self) -> Self {
         if self.built_in_kind() == "Pod"
-            && let Some(digest) = conditions::scheduled_by(&self.value["status"]).map(Value::from)
+            && let Some(digest) = conditions::scheduled_by(self.object().status()).map(Value::from)
         {
-            self.value["metadata"]["annotations"][POLICY_ANNOTATION] = digest;
+            self.value[Pod::METADATA][ObjectMeta::ANNOTATIONS][POLICY_ANNOTATION] = digest;
         }
         self
     }
 
+    /// Returns the view of the fields that all kinds have.
+    pub fn object(&self) -> AnyObject<'_> {
+        AnyObject::new(&self.value)
+    }
+
+    pub fn metadata(&self) -> ObjectMeta<'_> {
+        self.object().metadata()
+    }
+
     pub fn name(&self) -> &str {
-        self.text("/metadata/name")
+        self.metadata().name()
     }
 
     /// Empty for cluster-scoped objects.
     pub fn namespace(&self) -> &str {
         if self.kind.namespaced {
-            self.text("/metadata/namespace")
+            self.metadata().namespace()
         } else {
             ""
         }
     }
 
     pub fn uid(&self) -> &str {
-        self.text("/metadata/uid")
+        self.metadata().uid()
     }
 
     pub fn revision(&self) -> u64 {
-        self.text("/metadata/resourceVersion").parse().unwrap_or(0)
+        self.metadata().resource_version().parse().unwrap_or(0)
     }
 
     pub fn key(&self) -> Key {
@@ -116,13 +191,12 @@ impl Doc {
 
     /// Returns the owner reference of the object's controller.
     pub fn controller(&self) -> Option<&Value> {
-        let owners = list(&self.value, "/metadata/ownerReferences");
-        owners.iter().find(|owner| owner["controller"] == true)
+        self.object().controller().map(OwnerReference::json)
     }
 
     pub fn is_owned_by(&self, owner: &Doc) -> bool {
-        let owners = list(&self.value, "/metadata/ownerReferences");
-        owners.iter().any(|reference| reference["uid"] == owner.uid())
+        let mut owners = self.metadata().owner_references().iter();
+        owners.any(|reference| reference.has(OwnerReference::UID) && reference.uid() == owner.uid())
     }
 }
 

@@ -35,7 +35,9 @@ pub struct Contexts {
 
 impl Default for Contexts {
     fn default() -> Self {
-        let (clusters, contexts, users) = (Vec::new(), Vec::new(), Vec::new());
+        let clusters = Vec::new();
+        let contexts = Vec::new();
+        let users = Vec::new();
         Contexts {
             api_version: "v1".into(),
             kind: "Config".into(),
@@ -173,6 +175,7 @@ impl Contexts {
                 how_to_get_context()
             );
         }
+
         let Some(NamedContext { context, .. }) = self.contexts.iter().find(|known| known.name == name) else {
             let known: Vec<_> = self.contexts.iter().map(|known| known.name.as_str()).collect();
             let known = if known.is_empty() {
@@ -182,6 +185,7 @@ impl Contexts {
             };
             bail!("context \"{name}\" does not exist; known contexts: {known}");
         };
+
         let cluster = self.clusters.iter().find(|known| known.name == context.cluster);
         let NamedCluster { cluster, .. } = cluster.with_context(|| {
             format!(
@@ -189,6 +193,7 @@ impl Contexts {
                 context.cluster
             )
         })?;
+
         let user = self.users.iter().find(|known| known.name == context.user);
         let NamedUser { user, .. } = user.with_context(|| {
             format!(
@@ -196,6 +201,7 @@ impl Contexts {
                 context.user
             )
         })?;
+
         let pem = |field: &str, data: &str| decode(data).with_context(|| format!("{field} of context \"{name}\""));
         Ok(Access {
             context: name.to_owned(),

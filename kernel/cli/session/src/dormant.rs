@@ -1,14 +1,18 @@
 //! Asks nodes which dormant pods sleep. No object says that, since neither a wake nor a sleep commits anything.
 use crate::Session;
 use anyhow::Result;
-use sampan_api::{dormant::HANDLER, rpc, runtime_class::HANDLER_ANNOTATION};
+use sampan_api::{dormant::HANDLER, rpc, runtime_class::HANDLER_ANNOTATION, views::Pod};
 use sampan_manifests::doc::Doc;
 
 /// Returns the node of a dormant pod whose container runs; `None` for any other object.
 pub fn node_of(doc: &Doc) -> Option<&str> {
-    let is_dormant = doc.built_in_kind() == "Pod" && doc.at("/metadata/annotations")[HANDLER_ANNOTATION] == HANDLER;
-    let runs = || doc.at("/status/containerStatuses")[0]["state"]["running"].is_object();
-    (is_dormant && runs()).then(|| doc.text("/spec/nodeName"))
+    if doc.built_in_kind() != "Pod" || doc.metadata().annotations().get(HANDLER_ANNOTATION) != Some(HANDLER) {
+        return None;
+    }
+
+    let pod = Pod::new(&doc.value);
+    let state = pod.status().container_statuses().first()?.state();
+    state.running().is_set().then(|| pod.spec().node_name())
 }
 
 /// Asks these nodes about a namespace; empty stands for all. A node that does not answer is among the problems.

@@ -1,7 +1,7 @@
 //! Prints errors as kubectl does: to stderr, with exit code 1.
 use anyhow::Result;
 use sampan_api::{ApiError, Reason};
-use sampan_manifests::{doc::text, manifest::Manifest};
+use sampan_manifests::{doc::AnyObject, manifest::Manifest};
 use sampan_output::terminal;
 
 /// An error that has been printed already; it only sets the exit code.
@@ -81,7 +81,7 @@ pub fn locate(manifest: &Manifest, error: anyhow::Error) -> anyhow::Error {
         return manifest.locate(api).into();
     }
     if !matches!(api.reason, Reason::BadRequest | Reason::TooLarge) {
-        let name = text(&manifest.value, "/metadata/name");
+        let name = AnyObject::new(&manifest.value).metadata().name();
         // An error about another object, such as a missing namespace, needs the position of this one.
         if api.message.contains(&format!("\"{name}\"")) {
             return api.into();

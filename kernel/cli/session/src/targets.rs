@@ -1,10 +1,10 @@
 //! Resource arguments of commands: `pods`, `po,deploy`, `deploy/web`, `pod a b`, `-l app=web`, `-f file`.
 use crate::{Session, failure};
 use anyhow::{Result, anyhow, bail};
-use sampan_api::{FieldSelector, Key, KindInfo, LabelSelector, rpc};
+use sampan_api::{FieldSelector, Key, KindInfo, LabelSelector, rpc, views::ObjectMeta};
 use sampan_manifests::{
     custom_kinds,
-    doc::Doc,
+    doc::{AnyObject, Doc},
     manifest::{Files, Manifest},
 };
 use serde_json::{Map, Value};
@@ -234,7 +234,7 @@ impl TargetArgs {
             Target::of_manifest(&manifest, &doc)?;
             let namespace = namespace_of(&manifest, &doc, session)?;
             if doc.kind.namespaced {
-                doc.value["metadata"]["namespace"] = namespace.into();
+                doc.value[AnyObject::METADATA][ObjectMeta::NAMESPACE] = namespace.into();
             }
             docs.push(doc);
         }

@@ -6,10 +6,14 @@ use super::{
 };
 use crate::{
     build_error::{At, Error, Result, refuse, unreadable},
+    doc::AnyObject,
     manifest::Manifest,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use sampan_api::MAX_OBJECT_BYTES;
+use sampan_api::{
+    MAX_OBJECT_BYTES,
+    views::{ConfigMap, ObjectMeta, Secret},
+};
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, io::Read};
 
@@ -63,17 +67,23 @@ fn object(kind: &str, generator: &Generator, options: &GeneratorOptions, directo
     if generator.name.is_empty() {
         refuse!(Invalid, "name is not set");
     }
+
     let mut metadata = json!({"name": generator.name});
     if !generator.namespace.is_empty() {
-        metadata["namespace"] = generator.namespace.clone().into();
+        metadata[ObjectMeta::NAMESPACE] = generator.namespace.clone().into();
     }
-    for (field, texts) in [("labels", &options.labels), ("annotations", &options.annotations)] {
+    for (field, texts) in [
+        (ObjectMeta::LABELS, &options.labels),
+        (ObjectMeta::ANNOTATIONS, &options.annotations),
+    ] {
         if !texts.is_empty() {
             metadata[field] = json!(texts);
         }
     }
     let mut object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata});
-    let (mut texts, mut binary) = (Map::new(), Map::new());
+
+    let mut texts = Map::new();
+    let mut binary = Map::new();
     for (key, bytes) in gather(generator, directory)? {
         match String::from_utf8(bytes) {
             Ok(text) if kind == "ConfigMap" => texts.insert(key, text.into()),
@@ -81,10 +91,11 @@ fn object(kind: &str, generator: &Generator, options: &GeneratorOptions, directo
             Err(error) => binary.insert(key, STANDARD.encode(error.as_bytes()).into()),
         };
     }
+
     match kind {
         "ConfigMap" if !generator.r#type.is_empty() => refuse!(Invalid, "a ConfigMap has no type"),
         "ConfigMap" => {
-            for (field, data) in [("data", texts), ("binaryData", binary)] {
+            for (field, data) in [(ConfigMap::DATA, texts), (ConfigMap::BINARY_DATA, binary)] {
                 if !data.is_empty() {
                     object[field] = data.into();
                 }
@@ -92,12 +103,12 @@ fn object(kind: &str, generator: &Generator, options: &GeneratorOptions, directo
         }
         _ => {
             let named = Some(generator.r#type.as_str()).filter(|name| !name.is_empty());
-            object["type"] = named.unwrap_or("Opaque").into();
-            object["data"] = binary.into();
+            object[Secret::TYPE] = named.unwrap_or("Opaque").into();
+            object[Secret::DATA] = binary.into();
         }
     }
     if options.immutable {
-        object["immutable"] = true.into();
+        object[ConfigMap::IMMUTABLE] = true.into();
     }
     Ok(object)
 }
@@ -197,16 +208,19 @@ fn add(mut resource: Resource, behavior: &str, resources: &mut Resources) -> Res
             resource.name()
         );
     };
-    let (before, next) = (&old.manifest.value, &mut resource.manifest.value);
-    let mut metadata = before["metadata"].clone();
-    for field in ["labels", "annotations"] {
-        let both = merged(&before["metadata"][field], &next["metadata"][field]);
+
+    let before = &old.manifest.value;
+    let next = &mut resource.manifest.value;
+    let mut metadata = before[AnyObject::METADATA].clone();
+    for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
+        let both = merged(&before[AnyObject::METADATA][field], &next[AnyObject::METADATA][field]);
         if !both.is_empty() {
             metadata[field] = both.into();
         }
     }
-    next["metadata"] = metadata;
-    for field in ["data", "binaryData"] {
+    next[AnyObject::METADATA] = metadata;
+
+    for field in [ConfigMap::DATA, ConfigMap::BINARY_DATA] {
         let both = merged(&before[field], &next[field]);
         if merges && !both.is_empty() {
             next[field] = both.into();

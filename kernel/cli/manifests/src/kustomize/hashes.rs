@@ -3,8 +3,11 @@
 //!
 //! Source: `api/hasher/hasher.go` in kubernetes-sigs/kustomize.
 use super::resource::Resource;
-use crate::doc::{at, text};
 use data_encoding::HEXLOWER;
+use sampan_api::{
+    json::FieldValue,
+    views::{ConfigMap, Secret},
+};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
@@ -20,17 +23,20 @@ pub fn add_to_name(resource: &mut Resource) {
 }
 
 fn of(object: &Value) -> String {
-    let is_secret = text(object, "/kind") == "Secret";
+    let kind = ConfigMap::new(object).kind();
+    let is_secret = kind == "Secret";
+
     // The name is always empty: kustomize looks it up in a field that does not exist.
-    let mut hashed = json!({"kind": text(object, "/kind"), "name": "", "data": ""});
-    if let Value::Object(data) = at(object, "/data") {
-        hashed["data"] = if is_secret { in_lines(data) } else { json!(data) };
+    let mut hashed = json!({"kind": kind, "name": "", "data": ""});
+    if let Value::Object(data) = &object[ConfigMap::DATA] {
+        hashed[ConfigMap::DATA] = if is_secret { in_lines(data) } else { json!(data) };
     }
-    if let Value::Object(data) = at(object, "/binaryData") {
-        hashed["binaryData"] = in_lines(data);
+    if let Value::Object(data) = &object[ConfigMap::BINARY_DATA] {
+        hashed[ConfigMap::BINARY_DATA] = in_lines(data);
     }
     if is_secret {
-        hashed["type"] = text(object, "/type").into();
+        // The hash has the type as it is written, without the default.
+        hashed[Secret::TYPE] = object[Secret::TYPE].text().into();
     }
     short_hash(&hashed)
 }

@@ -181,6 +181,7 @@ impl Kustomization {
             (Some(_), false) => refuse!(Invalid, "{shown}: expected one document, found several"),
         };
         check_fields(&source)?;
+
         let mut value = source.value.clone();
         // kustomize reads the metadata, too, but it has no effect.
         value.as_object_mut().and_then(|fields| fields.remove("metadata"));
@@ -194,6 +195,7 @@ impl Kustomization {
             let field = error.path().to_string();
             Error::Invalid(format!("{}: {field}: {}{remedy}", source.place(&field), error.inner()))
         })?;
+
         match read.kind.as_str() {
             "" | "Kustomization" => {}
             kind => refuse!(

@@ -4,7 +4,10 @@ use super::{
     kustomization::{Kustomization, Texts},
     resource::{Resource, Resources},
 };
-use sampan_api::kinds;
+use sampan_api::{
+    kinds,
+    views::{Deployment, DeploymentSpec, PodTemplateSpec},
+};
 use serde_json::{Map, Value};
 
 /// Label selectors that get the labels of `commonLabels` if they exist.
@@ -126,7 +129,9 @@ fn add_labels(labels: &Texts, to_selectors: bool, to_templates: bool, resource: 
         each(value, path, &mut add);
     }
     if matches!(kind.as_str(), "Deployment" | "StatefulSet")
-        && let Some(pod) = value.pointer_mut("/spec/template/spec")
+        && let Some(spec) = value.get_mut(Deployment::SPEC.name)
+        && let Some(template) = spec.get_mut(DeploymentSpec::TEMPLATE.name)
+        && let Some(pod) = template.get_mut(PodTemplateSpec::SPEC.name)
     {
         POD_SELECTORS.iter().for_each(|path| each(pod, path, &mut add));
     }

@@ -18,6 +18,7 @@ pub use hashes::short_hash;
 
 use crate::{
     build_error::{At, Result, refuse},
+    doc::AnyObject,
     manifest::{self, Manifest},
 };
 use directory::{Directory, Entry};
@@ -45,7 +46,7 @@ const ORDER: [&str; 12] = [
 ];
 
 /// Objects with this annotation configure kustomize, and are not applied.
-const LOCAL_CONFIG: &str = "/metadata/annotations/config.kubernetes.io~1local-config";
+const LOCAL_CONFIG: &str = "config.kubernetes.io/local-config";
 
 /// Builds the kustomization of a directory.
 ///
@@ -58,8 +59,8 @@ pub fn build(directory: &Path) -> Result<Vec<Manifest>> {
     references::update(&mut resources.all)?;
     let mut all = resources.all;
     all.retain(|resource| {
-        let local = resource.manifest.value.pointer(LOCAL_CONFIG);
-        local.is_none_or(|value| value == "false")
+        let annotations = AnyObject::new(&resource.manifest.value).metadata().annotations();
+        annotations.get(LOCAL_CONFIG).is_none_or(|value| value == "false")
     });
     let place = |kind: &str| ORDER.iter().position(|known| *known == kind).unwrap_or(ORDER.len());
     all.sort_by_key(|resource| place(resource.kind()));

@@ -7,11 +7,11 @@ use super::{
 };
 use crate::{
     build_error::{At, Error, Result, refuse},
-    doc::{text, text_map},
+    doc::{AnyObject, owned_texts},
     manifest::{self, Manifest},
 };
 use regex::Regex;
-use sampan_api::LabelSelector;
+use sampan_api::{LabelSelector, views::ObjectMeta};
 use sampan_patch::{Lists, json_patch, strategic};
 use sampan_system::messages;
 use serde_json::{Map, Value};
@@ -79,13 +79,16 @@ fn apply(changes: &[Value], target: Option<&Selector>, place: &str, resources: &
 
 /// Returns the object that a patch names.
 fn find<'a>(patch: &Value, resources: &'a mut Resources) -> Result<&'a mut Resource> {
-    let (kind, name) = (text(patch, "/kind"), text(patch, "/metadata/name"));
-    let namespace = or_default(text(patch, "/metadata/namespace"));
+    let patch = AnyObject::new(patch);
+    let kind = patch.kind();
+    let name = patch.metadata().name();
+    let namespace = or_default(patch.metadata().namespace());
     let is_meant = |resource: &&mut Resource| {
-        resource.api_version() == text(patch, "/apiVersion")
+        resource.api_version() == patch.api_version()
             && resource.kind() == kind
             && resource.names().any(|known| known == (namespace, name))
     };
+
     let mut found = resources.all.iter_mut().filter(is_meant);
     match (found.next(), found.next()) {
         (Some(resource), None) => Ok(resource),
@@ -111,12 +114,13 @@ fn merge(resource: &mut Resource, patch: &Value) -> Result<()> {
         resource.manifest.value = Value::Null;
         return Ok(());
     }
-    for field in ["apiVersion", "kind"] {
+
+    for field in [AnyObject::API_VERSION, AnyObject::KIND] {
         patched[field] = before[field].clone();
     }
-    if let Some(metadata) = ensure(&mut patched, &["metadata"]) {
-        for field in ["name", "namespace"] {
-            match before["metadata"].get(field) {
+    if let Some(metadata) = ensure(&mut patched, &[AnyObject::METADATA]) {
+        for field in [ObjectMeta::NAME.name, ObjectMeta::NAMESPACE.name] {
+            match before[AnyObject::METADATA].get(field) {
                 Some(value) => metadata.insert(field.to_owned(), value.clone()),
                 None => metadata.remove(field),
             };
@@ -166,14 +170,15 @@ impl Matcher {
             .api_version()
             .split_once('/')
             .unwrap_or(("", resource.api_version()));
-        let has = |selector: &LabelSelector, field: &str| selector.matches(&text_map(&resource.manifest.value, field));
+        let metadata = AnyObject::new(&resource.manifest.value).metadata();
+
         is(&self.group, group)
             && is(&self.version, version)
             && is(&self.kind, resource.kind())
             && resource.names().any(|(_, name)| is(&self.name, name))
             && resource.names().any(|(namespace, _)| is(&self.namespace, namespace))
-            && has(&self.labels, "/metadata/labels")
-            && has(&self.annotations, "/metadata/annotations")
+            && self.labels.matches(&owned_texts(metadata.labels()))
+            && self.annotations.matches(&owned_texts(metadata.annotations()))
     }
 }
 

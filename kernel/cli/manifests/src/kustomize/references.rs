@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     build_error::{Result, refuse},
-    doc::text,
+    doc::AnyObject,
 };
 use sampan_api::kinds;
 use serde_json::Value;
@@ -132,7 +132,7 @@ fn update_field(resource: &mut Resource, kind: &str, path: &[&str], index: &Inde
     let mut ambiguous = None;
     // The value is taken out, so that the resource can be read while its fields are changed.
     let mut value = std::mem::take(&mut resource.manifest.value);
-    let namespace = or_default(text(&value, "/metadata/namespace")).to_owned();
+    let namespace = or_default(AnyObject::new(&value).metadata().namespace()).to_owned();
     each(&mut value, path, &mut |field: &mut Value| {
         let Some(name) = field.as_str() else { return };
         let Some(candidates) = index.get(&(kind.to_owned(), name.to_owned())) else {

@@ -1,9 +1,10 @@
 //! Objects of a kustomization, with the names that they had before they were renamed.
 use crate::{
     build_error::{Error, Result, refuse},
-    doc::text,
+    doc::AnyObject,
     manifest::Manifest,
 };
+use sampan_api::views::ObjectMeta;
 use std::collections::HashSet;
 
 /// The namespace of objects that name none, where namespaces are compared.
@@ -41,20 +42,20 @@ impl Resource {
     }
 
     pub fn api_version(&self) -> &str {
-        text(&self.manifest.value, "/apiVersion")
+        AnyObject::new(&self.manifest.value).api_version()
     }
 
     pub fn kind(&self) -> &str {
-        text(&self.manifest.value, "/kind")
+        AnyObject::new(&self.manifest.value).kind()
     }
 
     pub fn name(&self) -> &str {
-        text(&self.manifest.value, "/metadata/name")
+        AnyObject::new(&self.manifest.value).metadata().name()
     }
 
     /// Returns the namespace, or the default one.
     pub fn namespace(&self) -> &str {
-        or_default(text(&self.manifest.value, "/metadata/namespace"))
+        or_default(AnyObject::new(&self.manifest.value).metadata().namespace())
     }
 
     /// Returns the names that the object had, and the current one.
@@ -79,8 +80,8 @@ impl Resource {
     /// Renames the object.
     pub fn rename(&mut self, name: String) {
         self.remember_name();
-        if let Some(metadata) = super::fields::ensure(&mut self.manifest.value, &["metadata"]) {
-            metadata.insert("name".to_owned(), name.into());
+        if let Some(metadata) = super::fields::ensure(&mut self.manifest.value, &[AnyObject::METADATA]) {
+            metadata.insert(ObjectMeta::NAME.into(), name.into());
         }
     }
 }

@@ -13,7 +13,7 @@ pub use error::ManifestError;
 pub use texts::needs_quotes;
 pub use yaml::{MAX_BYTES, parse};
 
-use crate::doc::{Doc, text};
+use crate::doc::{AnyObject, Doc};
 use sampan_api::{ApiError, Reason};
 use serde_json::Value;
 use std::{
@@ -267,7 +267,8 @@ fn unfold(file: &str, document: Document, manifests: &mut Vec<Manifest>) -> Resu
         let message = format!("expected an object with apiVersion, kind and metadata, found {found}");
         return Err(manifest.invalid("", message));
     };
-    for field in ["apiVersion", "kind"] {
+
+    for field in [AnyObject::API_VERSION, AnyObject::KIND] {
         match object.get(field) {
             Some(Value::String(text)) if !text.is_empty() => {}
             Some(Value::Null | Value::String(_)) | None => {
@@ -276,12 +277,14 @@ fn unfold(file: &str, document: Document, manifests: &mut Vec<Manifest>) -> Resu
             Some(other) => return Err(manifest.invalid(field, format!("{field} must be a string, found {other}"))),
         }
     }
-    if !text(&manifest.value, "/kind").ends_with("List") {
+
+    if !AnyObject::new(&manifest.value).kind().ends_with("List") {
         let mut manifest = manifest;
         texts::fill_empty(&mut manifest.value);
         manifests.push(manifest);
         return Ok(());
     }
+
     match object.get("items") {
         Some(Value::Array(items)) => {
             for (index, item) in items.iter().enumerate() {

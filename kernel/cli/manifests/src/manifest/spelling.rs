@@ -13,7 +13,8 @@ const LINES_BEFORE: usize = 5;
 pub(super) fn explain(text: &str, error: &Error) -> Malformed {
     let error = error.without_snippet();
     let place = error.location().map_or((1, 1), |at| (at.line(), at.column()));
-    let (line, column) = (place.0.max(1), place.1.max(1));
+    let line = place.0.max(1);
+    let column = place.1.max(1);
     let kind = kind_of(error);
     let tab = || tab_after(text, line).filter(|_| kind.is_some_and(is_tab));
     let cause = no_break_space_before(text, line).or_else(tab);

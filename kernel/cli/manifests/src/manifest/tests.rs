@@ -12,7 +12,7 @@ fn names(text: &str) -> Vec<String> {
     let manifests = read(text).unwrap();
     manifests
         .iter()
-        .map(|m| super::text(&m.value, "/metadata/name").to_owned())
+        .map(|m| AnyObject::new(&m.value).metadata().name().to_owned())
         .collect()
 }
 

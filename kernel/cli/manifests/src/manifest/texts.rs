@@ -1,23 +1,35 @@
 //! Values that Kubernetes defines as texts, and that YAML reads as something else if they have no quotes.
+use crate::doc::AnyObject;
+use sampan_api::views::{ConfigMap, Deployment, DeploymentSpec, ObjectMeta, Secret};
 use serde_json::{Map, Value};
 
-/// Maps of texts that all kinds, or their pod templates, have.
-const METADATA: [&str; 4] = [
-    "/metadata/labels",
-    "/metadata/annotations",
-    "/spec/template/metadata/labels",
-    "/spec/template/metadata/annotations",
-];
+/// Maps of texts in the metadata of all kinds, and of their pod templates.
+const METADATA: [&str; 2] = [ObjectMeta::LABELS.name, ObjectMeta::ANNOTATIONS.name];
 
 /// Maps of texts in ConfigMaps and Secrets.
-const DATA: [&str; 3] = ["/data", "/binaryData", "/stringData"];
+const DATA: [&str; 3] = [
+    ConfigMap::DATA.name,
+    ConfigMap::BINARY_DATA.name,
+    Secret::STRING_DATA.name,
+];
 
 /// Makes empty values empty texts, as Kubernetes' API server does: `HTTP_PROXY:` is read as null.
 pub(super) fn fill_empty(object: &mut Value) {
-    let has_data = matches!(object["kind"].as_str(), Some("ConfigMap" | "Secret"));
-    let data: &[&str] = if has_data { &DATA } else { &[] };
-    for pointer in METADATA.iter().chain(data) {
-        let map = object.pointer_mut(pointer).and_then(Value::as_object_mut);
+    if matches!(AnyObject::new(object).kind(), "ConfigMap" | "Secret") {
+        fill_maps(Some(object), &DATA);
+    }
+    fill_maps(object.get_mut(AnyObject::METADATA), &METADATA);
+
+    let spec = object.get_mut(Deployment::SPEC.name);
+    if let Some(template) = spec.and_then(|spec| spec.get_mut(DeploymentSpec::TEMPLATE.name)) {
+        fill_maps(template.get_mut(AnyObject::METADATA), &METADATA);
+    }
+}
+
+fn fill_maps(parent: Option<&mut Value>, fields: &[&str]) {
+    let Some(parent) = parent else { return };
+    for field in fields {
+        let map = parent.get_mut(field).and_then(Value::as_object_mut);
         for value in map.into_iter().flat_map(Map::values_mut) {
             if value.is_null() {
                 *value = Value::String(String::new());
@@ -35,14 +47,16 @@ pub(super) fn unquoted(object: &Value) -> Option<(String, String)> {
             (field, message)
         })
     };
-    let metadata = &object["metadata"];
-    for name in ["name", "generateName", "namespace"] {
+
+    let metadata = AnyObject::new(object).metadata().json();
+    for name in [ObjectMeta::NAME, ObjectMeta::GENERATE_NAME, ObjectMeta::NAMESPACE] {
         let field = format!("metadata.{name}");
         if let Some(found) = wrong(field.clone(), &field, &metadata[name]) {
             return Some(found);
         }
     }
-    [("labels", "label"), ("annotations", "annotation")]
+
+    [(ObjectMeta::LABELS, "label"), (ObjectMeta::ANNOTATIONS, "annotation")]
         .into_iter()
         .find_map(|(field, one)| {
             let mut entries = metadata[field].as_object().into_iter().flatten();

@@ -65,7 +65,8 @@ fn parse_json(text: &str) -> Option<Vec<Document>> {
     let mut reader = serde_json::Deserializer::from_str(text).into_iter::<Value>();
     let mut documents = Vec::new();
     // The lines up to this byte are counted.
-    let (mut line, mut counted) = (1, 0);
+    let mut line = 1;
+    let mut counted = 0;
     loop {
         let start = reader.byte_offset();
         let Some(next) = reader.next() else { break };

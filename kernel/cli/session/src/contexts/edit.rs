@@ -13,7 +13,8 @@ pub fn edited(text: &str, old: &Value, new: &Value) -> Option<String> {
     editor.patch(&parse(text)?, old, new)?;
     // The sort is stable, so an addition to an inner collection stays before one to the outer.
     editor.edits.sort_by_key(|(range, _)| range.start);
-    let (mut result, mut at) = (String::new(), 0);
+    let mut result = String::new();
+    let mut at = 0;
     for (range, replacement) in editor.edits {
         result += text.get(at..range.start)?;
         result += &replacement.replace('\n', line_break(text));
@@ -63,6 +64,7 @@ fn parse(text: &str) -> Option<Node> {
             span: span.byte_range()?,
             ..Node::default()
         };
+
         match event {
             Event::SequenceStart { style, .. } | Event::MappingStart { style, .. } => {
                 node.shape = if matches!(event, Event::SequenceStart { .. }) {

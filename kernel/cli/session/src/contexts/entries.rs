@@ -162,7 +162,8 @@ impl Contexts {
                 name.clone_from(&pair[1 - index]);
             }
         };
-        let (names, users) = ([one, other].map(str::to_owned), [one, other].map(admin));
+        let names = [one, other].map(str::to_owned);
+        let users = [one, other].map(admin);
         self.clusters.iter_mut().for_each(|known| swap(&mut known.name, &names));
         self.users.iter_mut().for_each(|known| swap(&mut known.name, &users));
         for known in &mut self.contexts {

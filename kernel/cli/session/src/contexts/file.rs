@@ -64,7 +64,8 @@ impl Contexts {
         if after == before {
             return Ok(result);
         }
-        let (old, new) = (serde_json::to_value(&before)?, serde_json::to_value(&after)?);
+        let old = serde_json::to_value(&before)?;
+        let new = serde_json::to_value(&after)?;
         // An edit may mean something else than intended, as within an anchor that another entry uses.
         let is_exact = |text: &String| Self::parse(text).is_ok_and(|read| read == after);
         let text = match edit::edited(&source, &old, &new).filter(is_exact) {
@@ -152,7 +153,8 @@ fn create_directory(file: &Path) -> Result<PathBuf> {
 
 /// Locks the file's directory, since each write replaces the file itself. Some file systems have no such locks.
 fn lock(dir: &Path) -> Option<File> {
-    let (dir, began) = (files::lock_of(dir).ok()?, Instant::now());
+    let dir = files::lock_of(dir).ok()?;
+    let began = Instant::now();
     while matches!(dir.try_lock(), Err(TryLockError::WouldBlock)) && began.elapsed() < LOCK_TIMEOUT {
         std::thread::sleep(LOCK_RETRY_DELAY);
     }

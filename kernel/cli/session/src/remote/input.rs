@@ -44,12 +44,14 @@ fn copy(
             let _ = requests.send(Input::CloseStdin(true).into());
             return Ok(None);
         }
+
         if let Some(keys) = &mut keys {
             let Some(passed) = keys.filter(&data) else {
                 return Ok(Some(End::Detached));
             };
             data = passed;
         }
+
         while window < data.len() as u64 {
             let Ok(length) = acknowledged.recv() else {
                 return Ok(None);
@@ -57,6 +59,7 @@ fn copy(
             window = window.saturating_add(length);
         }
         window -= data.len() as u64;
+
         if requests.send(Input::Stdin(data.into()).into()).is_err() {
             return Ok(None);
         }

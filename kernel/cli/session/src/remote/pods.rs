@@ -4,27 +4,14 @@ use crate::{
     targets::{self, TargetArgs},
 };
 use anyhow::{Context, Result, bail};
-use sampan_manifests::{
-    doc::{Doc, list, text},
-    manifest::Files,
-};
+use sampan_api::views::{Container, ContainerStatus, Pod};
+use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_output::terminal;
 use serde_json::Value;
 use std::time::Duration;
 
 /// Annotation that names the container to use without `-c`.
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
-
-/// The lists of containers, those of their statuses, and how messages mark them.
-const LISTS: [(&str, &str, &str); 3] = [
-    ("/spec/containers", "/status/containerStatuses", ""),
-    (
-        "/spec/ephemeralContainers",
-        "/status/ephemeralContainerStatuses",
-        " (ephem)",
-    ),
-    ("/spec/initContainers", "/status/initContainerStatuses", " (init)"),
-];
 
 /// Gets the one object that `POD`, `TYPE/NAME` or a file names.
 ///
@@ -62,13 +49,26 @@ pub async fn pod_of(object: Doc, timeout: Duration, session: &Session) -> Result
         return Ok(object);
     }
     let pod = owner_pods::pods_of(&object, session).await?.remove(0);
-    let runs = |pod: &Doc| !matches!(pod.text("/status/phase"), "" | "Pending");
+    let runs = |pod: &Doc| !matches!(Pod::new(&pod.value).status().phase(), "" | "Pending");
     wait(&pod, timeout, session, runs).await
 }
 
 /// Returns the containers of all lists.
 pub fn containers(pod: &Doc) -> impl Iterator<Item = &Value> {
-    LISTS.iter().flat_map(|(spec, ..)| list(&pod.value, spec))
+    marked_containers(pod).map(|(container, _)| container.json())
+}
+
+/// Returns each container with the mark that its list has in messages.
+fn marked_containers(pod: &Doc) -> impl Iterator<Item = (Container<'_>, &'static str)> {
+    let spec = Pod::new(&pod.value).spec();
+    let lists = [
+        (spec.containers().as_slice(), ""),
+        (spec.ephemeral_containers().as_slice(), " (ephem)"),
+        (spec.init_containers().as_slice(), " (init)"),
+    ];
+    lists
+        .into_iter()
+        .flat_map(|(list, mark)| list.iter().map(move |container| (Container::new(container), mark)))
 }
 
 /// Returns the container with a name, or the pod's default container. Says which that is if there are several.
@@ -76,36 +76,37 @@ pub fn containers(pod: &Doc) -> impl Iterator<Item = &Value> {
 /// # Errors
 /// If there is no such container.
 pub fn container<'a>(pod: &'a Doc, wanted: Option<&str>, quiet: bool) -> Result<&'a Value> {
-    let find = |name: &str| containers(pod).find(|container| container["name"] == name);
-    let names = LISTS.iter().flat_map(|(spec, _, mark)| {
-        let containers = list(&pod.value, spec).iter();
-        containers.map(move |container| format!("{}{mark}", text(container, "/name")))
-    });
-    let names = names.collect::<Vec<_>>().join(", ");
+    let find = |name: &str| containers(pod).find(|container| Container::new(container).name() == name);
+    let names = marked_containers(pod).map(|(container, mark)| format!("{}{mark}", container.name()));
+    let names = Vec::from_iter(names).join(", ");
+
     if let Some(wanted) = wanted {
         return find(wanted)
             .with_context(|| format!("container {wanted} is not valid for pod {}: it has {names}", pod.name()));
     }
-    if let Some(default) = pod.at("/metadata/annotations")[DEFAULT_CONTAINER]
-        .as_str()
-        .and_then(find)
-    {
+    if let Some(default) = pod.metadata().annotations().get(DEFAULT_CONTAINER).and_then(find) {
         return Ok(default);
     }
+
     let first = containers(pod).next();
     let first = first.with_context(|| format!("pod {} has no containers", pod.name()))?;
     if !quiet && containers(pod).count() > 1 {
-        terminal::note(&format!("Defaulted container {} out of: {names}", first["name"]));
+        let name = Container::new(first).name();
+        terminal::note(&format!("Defaulted container \"{name}\" out of: {names}"));
     }
     Ok(first)
 }
 
 /// Returns the status of a container, or null.
 pub fn status<'a>(pod: &'a Doc, container: &str) -> &'a Value {
-    let mut statuses = LISTS.iter().flat_map(|(_, status, _)| list(&pod.value, status));
-    statuses
-        .find(|status| status["name"] == container)
-        .unwrap_or(&Value::Null)
+    let status = Pod::new(&pod.value).status();
+    let lists = [
+        status.container_statuses(),
+        status.ephemeral_container_statuses(),
+        status.init_container_statuses(),
+    ];
+    let found = lists.into_iter().flatten().find(|status| status.name() == container);
+    found.map_or(&Value::Null, ContainerStatus::json)
 }
 
 /// Refuses a pod that has ended. `action` continues "cannot".
@@ -113,7 +114,7 @@ pub fn status<'a>(pod: &'a Doc, container: &str) -> &'a Value {
 /// # Errors
 /// If its phase is `Succeeded` or `Failed`.
 pub fn check_active(pod: &Doc, action: &str) -> Result<()> {
-    match pod.text("/status/phase") {
+    match Pod::new(&pod.value).status().phase() {
         phase @ ("Succeeded" | "Failed") => bail!("cannot {action} a completed pod; current phase is {phase}"),
         _ => Ok(()),
     }

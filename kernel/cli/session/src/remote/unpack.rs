@@ -99,9 +99,11 @@ impl Target<'_> {
 
     fn add(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> Result<()> {
         let relative = self.relative(path)?;
-        let (kind, size) = (entry.header().entry_type(), entry.size());
+        let kind = entry.header().entry_type();
+        let size = entry.size();
         let mode = entry.header().mode()? & 0o777;
         let is_first = self.copied == 0 && relative.as_os_str().is_empty();
+
         match (kind, &self.directory) {
             (EntryType::Directory, None) if is_first => {
                 self.directory = Some(create_root(self.destination)?);
@@ -129,6 +131,7 @@ impl Target<'_> {
                 return Ok(());
             }
         }
+
         self.copied += 1;
         Ok(())
     }

@@ -77,6 +77,7 @@ impl ContextCertificate {
             not_after,
             ..
         } = &self.certificate;
+
         let clock = Timestamp::now();
         let now = Timestamp::from_second(clock.as_second()).unwrap_or(clock);
         let why = match (self.certificate.validity(clock), alert) {
@@ -99,6 +100,7 @@ impl ContextCertificate {
                 format!("The server gave no reason.{alert} If the certificate was revoked or replaced, {HOW_TO_RENEW}")
             }
         };
+
         format!(
             "the server {server} does not accept the certificate of context \"{}\" (user \"{user}\", valid from \
              {not_before} to {not_after}; this machine's clock: {now}). {why}",

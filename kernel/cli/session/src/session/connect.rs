@@ -87,6 +87,7 @@ pub fn explain(status: Status, server: &str, certificate: &ContextCertificate) -
     if status.code() == tonic::Code::Unimplemented && status.message().is_empty() {
         return anyhow!("the server {server} is too old for this command: upgrade all servers first");
     }
+
     let source = match status.source() {
         Some(source) if status.details().is_empty() => source,
         _ => return ApiError::from(status).into(),
@@ -105,10 +106,12 @@ pub fn explain(status: Status, server: &str, certificate: &ContextCertificate) -
         ))
         .into();
     }
+
     // A server that rejects a certificate may close the connection before its TLS alert arrives.
     if !certificate.is_valid() && !never_connected(source) {
         return anyhow!(certificate.client_rejected(server, None));
     }
+
     Unreachable(format!(
         "the server {server} cannot be reached: {}",
         sampan_tls::origin(source)

@@ -36,7 +36,7 @@ use sampan_api::{
         write_response::Outcome,
     },
 };
-use sampan_manifests::doc::Doc;
+use sampan_manifests::doc::{AnyObject, Doc};
 use sampan_tls::servers::Servers;
 use serde_json::Value;
 use std::{
@@ -313,7 +313,7 @@ impl Session {
             field_validation: options.unknown.into(),
             ..rpc::ReplaceRequest::default()
         };
-        let revision = value["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+        let revision = AnyObject::new(value).metadata().resource_version();
         let is_guarded = options.dry_run || !matches!(revision, "" | "0");
         let replace = || async { self.objects().replace(request.clone()).await };
         Written::of(self.write(is_guarded, replace).await?)

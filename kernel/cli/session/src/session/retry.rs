@@ -131,7 +131,8 @@ impl Session {
     {
         let began = Instant::now();
         let servers = self.servers.all().len();
-        let (mut attempts, mut is_electing) = (0, false);
+        let mut attempts = 0;
+        let mut is_electing = false;
         let mut delay = MIN_RETRY_DELAY;
         loop {
             let FailedCall { error, was_sent } = match self.call(call()).await {
