@@ -6,9 +6,9 @@ use crate::{
     objects::{self, Target},
 };
 use anyhow::{Context, Result, bail, ensure};
-use sampan_api::{Reason, rpc};
+use sampan_api::{Reason, rpc, views::ObjectMeta};
 use sampan_manifests::{
-    doc::Doc,
+    doc::{AnyObject, Doc},
     manifest::{self, Manifest},
     yaml,
 };
@@ -17,7 +17,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The fields of the metadata that change with each write.
-const BOOKKEEPING: [&str; 3] = ["managedFields", "resourceVersion", "generation"];
+const BOOKKEEPING: [&str; 3] = [
+    ObjectMeta::MANAGED_FIELDS.name,
+    ObjectMeta::RESOURCE_VERSION.name,
+    ObjectMeta::GENERATION.name,
+];
 
 /// Repetitions of an edit whose object is written between its read and its write.
 const RETRIES: u32 = 5;
@@ -35,7 +39,7 @@ pub struct Edit {
 
 fn without_bookkeeping(doc: &Doc) -> Value {
     let mut value = doc.value.clone();
-    if let Some(Value::Object(metadata)) = value.get_mut("metadata") {
+    if let Some(Value::Object(metadata)) = value.get_mut(AnyObject::METADATA) {
         metadata.retain(|name, _| !BOOKKEEPING.contains(&name.as_str()));
     }
     value
@@ -45,7 +49,7 @@ fn without_bookkeeping(doc: &Doc) -> Value {
 pub fn text(doc: &Doc) -> Result<String> {
     let mut value = without_bookkeeping(doc);
     if let Value::Object(fields) = &mut value {
-        fields.retain(|name, _| name != "status");
+        fields.retain(|name, _| name != AnyObject::STATUS);
     }
     Ok(yaml::to_text(&value)?)
 }
@@ -73,17 +77,22 @@ async fn attempt<C: Commands>(edit: &Edit, manifest: &Manifest, session: &Sessio
     if current != edit.base {
         return Ok(json!({"diff": C::diff(&edit.base, &current), "current": current}));
     }
+
     let mut edited = manifest.doc()?;
     ensure!(
         edited.key() == stored.key(),
         "an edit cannot change the kind, the name or the namespace of {}",
         stored.full_name()
     );
-    edited.value["metadata"]["resourceVersion"] = stored.at("/metadata/resourceVersion").clone();
+
+    edited.value[AnyObject::METADATA][ObjectMeta::RESOURCE_VERSION] = stored.metadata().resource_version().into();
     // A custom kind without the subresource would lose its status.
-    if let (None, Some(status)) = (edited.value.get("status"), stored.value.get("status")) {
-        edited.value["status"] = status.clone();
+    if edited.value.get(AnyObject::STATUS).is_none()
+        && let Some(status) = stored.value.get(AnyObject::STATUS)
+    {
+        edited.value[AnyObject::STATUS] = status.clone();
     }
+
     let options = WriteOptions {
         dry_run: edit.dry_run,
         unknown: rpc::FieldValidation::Strict,
@@ -93,6 +102,7 @@ async fn attempt<C: Commands>(edit: &Edit, manifest: &Manifest, session: &Sessio
     if !edit.dry_run {
         return Ok(json!({"message": objects::message(&stored, "edited", written)}));
     }
+
     let result = written.object.context("the server's dry run has returned no object")?;
     let [old, new] = [&stored, &result].map(|doc| yaml::to_text(&without_bookkeeping(doc)));
     Ok(json!({"diff": C::diff(&old?, &new?), "warnings": written.warnings}))

@@ -6,11 +6,11 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use futures::{StreamExt, stream};
-use sampan_api::rpc;
-use sampan_manifests::doc::{Doc, text};
+use sampan_api::{rpc, views::ContainerStatus};
+use sampan_manifests::doc::Doc;
 use sampan_session::{Session, WatchEvent, Watcher, failure};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{HashMap, HashSet};
 use tokio::{sync::mpsc, time::sleep};
 
@@ -97,10 +97,11 @@ impl Reader {
             match watcher.next().await? {
                 WatchEvent::Added(pod) | WatchEvent::Modified(pod) if belongs_to(&pod, &self.owner) => {
                     // The log of a dead node stays open until its connection times out.
-                    let is_down = pod.condition("Ready")["reason"] == "NodeNotReady";
+                    let is_down = pod.object().condition("Ready").reason() == "NodeNotReady";
                     self.chunks
                         .line(json!({"pod": pod.name(), "isNodeDown": is_down}))
                         .await;
+
                     let seen = seen.entry(pod.uid().to_owned()).or_default();
                     let runs = objects::container_statuses(&pod).filter_map(|status| self.run(&pod, status));
                     for (run, request) in runs.filter(|(run, _)| seen.insert(run.clone())) {
@@ -112,7 +113,7 @@ impl Reader {
                     }
                 }
                 // A pod whose labels no longer match is reported as deleted too, and may match again.
-                WatchEvent::Deleted(pod) if !pod.text("/metadata/deletionTimestamp").is_empty() => {
+                WatchEvent::Deleted(pod) if pod.metadata().deletion_timestamp().is_some() => {
                     drop(seen.remove(pod.uid()))
                 }
                 WatchEvent::Synced(_) => self.chunks.line(json!({"error": ""})).await,
@@ -122,16 +123,18 @@ impl Reader {
     }
 
     /// Returns the wanted run of a container, if it has begun.
-    fn run(&self, pod: &Doc, status: &Value) -> Option<Run> {
-        let (logs, container) = (&self.logs, text(status, "/name"));
-        let id = if logs.previous || status["state"]["waiting"].is_object() {
-            text(status, "/lastState/terminated/containerID")
+    fn run(&self, pod: &Doc, status: ContainerStatus<'_>) -> Option<Run> {
+        let logs = &self.logs;
+        let container = status.name();
+        let id = if logs.previous || status.state().waiting().is_set() {
+            status.last_state().terminated().container_id()
         } else {
-            text(status, "/containerID")
+            status.container_id()
         };
         if id.is_empty() || !["", container].contains(&logs.container.as_str()) {
             return None;
         }
+
         let request = rpc::LogsRequest {
             namespace: pod.namespace().to_owned(),
             pod: pod.name().to_owned(),
@@ -164,8 +167,10 @@ impl Reader {
     }
 
     async fn read(&self, run: &str, request: rpc::LogsRequest) -> Result<()> {
-        let (mut log, mut rest) = (self.session.logs(request).await?, Vec::new());
+        let mut log = self.session.logs(request).await?;
         self.chunks.line(json!({"run": run, "state": "open"})).await;
+
+        let mut rest = Vec::new();
         while let Some(chunk) = log.next().await? {
             self.chunks
                 .line(json!({"run": run, "lines": lines(&mut rest, &chunk)}))
@@ -182,7 +187,7 @@ impl Reader {
 
 /// A CronJob has no selector. Its Jobs have its name and a number.
 fn belongs_to(pod: &Doc, owner: &Doc) -> bool {
-    let job = pod.at("/metadata/labels")[JOB_NAME].as_str().unwrap_or_default();
+    let job = pod.metadata().labels().get(JOB_NAME).unwrap_or_default();
     let is_scheduled = |(name, time): (&str, &str)| name == owner.name() && time.parse::<u64>().is_ok();
     owner.built_in_kind() != "CronJob" || job.rsplit_once('-').is_some_and(is_scheduled)
 }

@@ -4,12 +4,11 @@ use anyhow::{Result, ensure};
 use sampan_api::{
     Key,
     rpc::{self, write_response::Outcome},
+    views::{
+        Container, ContainerStatus, CronJob, Deployment, DeploymentSpec, Node, Pod, SelfSubjectAccessReview, Service,
+    },
 };
-use sampan_manifests::{
-    custom_kinds,
-    doc::{Doc, list, text},
-    yaml,
-};
+use sampan_manifests::{custom_kinds, doc::Doc, yaml};
 use sampan_printers::columns;
 use sampan_session::{Session, Written};
 use serde::Deserialize;
@@ -50,25 +49,33 @@ pub async fn may(attributes: Value, session: &Session) -> Result<bool> {
         json: review.to_string().into(),
         ..rpc::CreateRequest::default()
     };
-    Ok(session.evaluate(request).await?["status"]["allowed"] == true)
+    let review = session.evaluate(request).await?;
+    Ok(SelfSubjectAccessReview::new(&review).status().allowed())
 }
 
 /// Returns what the page of an object shows and offers.
 pub async fn details(doc: Doc, session: &Session) -> Result<Value> {
     let doc = doc.without_managed_fields();
-    let describe = |container: &Value| {
-        let status = container_statuses(&doc).find(|status| status["name"] == container["name"]);
-        json!({"name": text(container, "/name"), "image": text(container, "/image"), "status": status})
+    let text = yaml::to_text(&doc.value)?;
+    let actions = actions(&doc, session).await?;
+
+    let describe = |container: Container<'_>| {
+        let status = container_statuses(&doc).find(|status| status.name() == container.name());
+        json!({"name": container.name(), "image": container.image(), "status": status.map(ContainerStatus::json)})
     };
+    let containers: Value = containers(&doc).map(describe).collect();
+
     let pods = match doc.built_in_kind() {
         "Node" => Some(json!({"fields": format!("spec.nodeName={}", doc.name())})),
         _ => pod_selector(&doc).map(|labels| json!({"labels": labels})),
     };
-    let containers: Value = containers(&doc).map(describe).collect();
-    let (text, actions) = (yaml::to_text(&doc.value)?, actions(&doc, session).await?);
+
+    // An object of any kind may have these fields.
+    let replicas = Deployment::new(&doc.value).spec().json()[DeploymentSpec::REPLICAS].as_i64();
+    let node = Pod::new(&doc.value).spec().node_name();
     Ok(
         json!({"uid": doc.uid(), "yaml": text, "actions": actions, "pods": pods, "containers": containers, "owner": doc.controller(),
-        "replicas": doc.at("/spec/replicas").as_i64(), "node": doc.text("/spec/nodeName")}),
+        "replicas": replicas, "node": node}),
     )
 }
 
@@ -80,11 +87,12 @@ async fn actions(doc: &Doc, session: &Session) -> Result<Vec<&'static str>> {
         async move { anyhow::Ok(doc.kind.verbs().contains(&verb) && may(attributes, session).await?) }
     };
     let (may_patch, may_update, may_delete) = tokio::try_join!(ask("patch"), ask("update"), ask("delete"))?;
+
     let mut actions = match doc.built_in_kind() {
         "Deployment" | "StatefulSet" if may_patch => vec!["scale", "restart", "undo"],
         "DaemonSet" if may_patch => vec!["restart", "undo"],
         "ReplicaSet" | "ReplicationController" if may_patch => vec!["scale"],
-        "Node" if may_patch && doc.at("/spec/unschedulable") == true => vec!["uncordon", "drain"],
+        "Node" if may_patch && Node::new(&doc.value).spec().unschedulable() => vec!["uncordon", "drain"],
         "Node" if may_patch => vec!["cordon", "drain"],
         _ => Vec::new(),
     };
@@ -94,31 +102,35 @@ async fn actions(doc: &Doc, session: &Session) -> Result<Vec<&'static str>> {
 }
 
 /// Returns the containers of a pod, or of a workload's template.
-pub fn containers(doc: &Doc) -> impl Iterator<Item = &Value> {
+pub fn containers(doc: &Doc) -> impl Iterator<Item = Container<'_>> {
     let spec = match doc.built_in_kind() {
-        "Pod" => doc.at("/spec"),
-        "CronJob" => doc.at("/spec/jobTemplate/spec/template/spec"),
-        _ => doc.at("/spec/template/spec"),
+        "Pod" => Pod::new(&doc.value).spec(),
+        "CronJob" => CronJob::new(&doc.value).spec().job_template().spec().template().spec(),
+        // Other workloads, also custom ones, have their template in the same place.
+        _ => Deployment::new(&doc.value).spec().template().spec(),
     };
-    let fields = ["/containers", "/initContainers", "/ephemeralContainers"];
-    fields.into_iter().flat_map(move |field| list(spec, field))
+
+    let ephemeral = spec.ephemeral_containers().as_slice().iter().map(Container::new);
+    spec.containers().iter().chain(spec.init_containers()).chain(ephemeral)
 }
 
-pub fn container_statuses(pod: &Doc) -> impl Iterator<Item = &Value> {
-    let fields = [
-        "/initContainerStatuses",
-        "/containerStatuses",
-        "/ephemeralContainerStatuses",
+pub fn container_statuses(pod: &Doc) -> impl Iterator<Item = ContainerStatus<'_>> {
+    let status = Pod::new(&pod.value).status();
+    let lists = [
+        status.init_container_statuses(),
+        status.container_statuses(),
+        status.ephemeral_container_statuses(),
     ];
-    fields.into_iter().flat_map(move |field| list(pod.at("/status"), field))
+    lists.into_iter().flatten()
 }
 
 /// Returns the label selector of the pods that belong to an object, if it has one.
 pub fn pod_selector(doc: &Doc) -> Option<String> {
-    let selector = doc.at("/spec/selector");
     let labels = match doc.built_in_kind() {
-        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => columns::selector(selector),
-        "Service" | "ReplicationController" => columns::joined(selector),
+        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => {
+            columns::selector(Deployment::new(&doc.value).spec().selector().json())
+        }
+        "Service" | "ReplicationController" => columns::joined(Service::new(&doc.value).spec().selector().json()),
         _ => return None,
     };
     (labels != "<none>").then_some(labels)

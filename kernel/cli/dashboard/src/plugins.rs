@@ -5,6 +5,7 @@ use futures::future::join_all;
 use sampan_api::{
     plugin::{self, World},
     rpc,
+    views::Plugin,
 };
 use sampan_manifests::doc::Doc;
 use sampan_session::Session;
@@ -18,7 +19,7 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_DIFFERENCES: u32 = 100;
 
 pub fn runs_on_nodes(plugin: &Doc) -> bool {
-    World::named(plugin.text("/spec/world")).is_some_and(World::runs_on_nodes)
+    World::named(Plugin::new(&plugin.value).spec().world()).is_some_and(World::runs_on_nodes)
 }
 
 /// Returns the statistics of the plugins that run on servers, by name. Null if the user may not manage plugins.

@@ -1,10 +1,16 @@
 //! Objects as rows of the page's tables: the cells of `get -o wide`, and what links objects. A row is much smaller than its object.
 use crate::plugins;
-use sampan_api::{KindInfo, plugin::ROLLED_BACK, pod_model::well_known, storage};
+use sampan_api::{
+    KindInfo,
+    plugin::ROLLED_BACK,
+    pod_model::well_known,
+    storage,
+    views::{CronJob, Event, Plugin},
+};
 use sampan_kinds::event::last_seen;
 use sampan_manifests::{
     custom_kinds,
-    doc::{Doc, plain},
+    doc::{AnyObject, Doc, plain},
 };
 use sampan_printers::{
     Moment,
@@ -29,7 +35,10 @@ const HIDDEN: &[&str] = &[
 
 /// A column of claims that kubectl lacks.
 static LAST_BACKUP: Column = standard("LAST BACKUP", |claim, _| {
-    let time = claim["metadata"]["annotations"][well_known::LAST_BACKUP].as_str();
+    let time = AnyObject::new(claim)
+        .metadata()
+        .annotations()
+        .get(well_known::LAST_BACKUP);
     time.unwrap_or("<none>").to_owned()
 });
 
@@ -49,14 +58,16 @@ pub fn headers(kind: &KindInfo) -> Value {
 /// Returns a cell in a form that stays true until the object changes: an age is a time, from which the page counts.
 fn lasting(doc: &Doc, column: &str, cell: String) -> String {
     match (doc.built_in_kind(), column) {
-        (_, "AGE") => doc.text("/metadata/creationTimestamp").to_owned(),
+        (_, "AGE") => doc.object().created().to_owned(),
         ("Event", "LAST SEEN") => last_seen(&doc.value).to_owned(),
-        ("CronJob", "LAST SCHEDULE") => doc.text("/status/lastScheduleTime").to_owned(),
-        ("", "OLDEST BACKUP") => doc
-            .at("/status/oldestBackupTime")
-            .as_str()
-            .unwrap_or("<none>")
-            .to_owned(),
+        ("CronJob", "LAST SCHEDULE") => {
+            let time = CronJob::new(&doc.value).status().last_schedule_time();
+            time.unwrap_or_default().to_owned()
+        }
+        ("", "OLDEST BACKUP") => {
+            let time = doc.object().status()["oldestBackupTime"].as_str();
+            time.unwrap_or("<none>").to_owned()
+        }
         ("Pod", "RESTARTS") => cell.split(' ').next().unwrap_or_default().to_owned(),
         _ => cell,
     }
@@ -77,7 +88,7 @@ pub fn of(doc: &Doc, now: Moment) -> Value {
     let mut row = json!({"uid": doc.uid(), "namespace": doc.namespace(), "name": doc.name(), "revision": doc.revision(),
         "cells": cells(doc, now), "problem": sampan_health::of(doc)});
     match doc.built_in_kind() {
-        "Event" => row["about"] = doc.at("/involvedObject").clone(),
+        "Event" => row["about"] = Event::new(&doc.value).involved_object().json().clone(),
         "Plugin" => row["plugin"] = plugin(doc),
         _ => {}
     }
@@ -88,11 +99,17 @@ pub fn of(doc: &Doc, now: Moment) -> Value {
 }
 
 fn plugin(doc: &Doc) -> Value {
-    let rolled_back = (doc.value["spec"]["rolledBack"] == true).then_some(ROLLED_BACK);
-    let mode = rolled_back.unwrap_or(doc.text("/spec/mode"));
-    let is_switching = mode == "Active" && doc.condition("Active")["status"] == "False";
-    json!({"slot": doc.text("/spec/slot"), "world": doc.text("/spec/world"), "mode": mode, "switching": is_switching,
-        "version": doc.text("/status/version"), "onNodes": plugins::runs_on_nodes(doc)})
+    let plugin = Plugin::new(&doc.value);
+    let spec = plugin.spec();
+    let mode = if spec.rolled_back() == Some(true) {
+        ROLLED_BACK
+    } else {
+        spec.mode()
+    };
+    let is_switching = mode == "Active" && doc.object().condition("Active").status() == "False";
+
+    json!({"slot": spec.slot(), "world": spec.world(), "mode": mode, "switching": is_switching,
+        "version": plugin.status().version(), "onNodes": plugins::runs_on_nodes(doc)})
 }
 
 #[cfg(test)]

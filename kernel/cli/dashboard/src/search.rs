@@ -2,11 +2,11 @@
 use crate::response::{self, Response};
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
-use sampan_api::{kinds, rpc};
-use sampan_manifests::{
-    custom_kinds,
-    doc::{Doc, entries, list, plain, text},
+use sampan_api::{
+    kinds, rpc,
+    views::{Container, Ingress, Node, Pod, Service},
 };
+use sampan_manifests::{custom_kinds, doc::Doc};
 use sampan_session::{Session, failure};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -71,17 +71,22 @@ pub async fn stream(search: Search, session: Session) -> Result<Response> {
     let words = Vec::from_iter(search.query.split_whitespace().map(str::to_lowercase));
     let deadline = Instant::now() + TIMEOUT;
     Ok(response::streamed(move |chunks| async move {
-        let (words, namespace, session, chunks) = (&words, &search.namespace, &session, &chunks);
-        let all = stream::iter(resources).for_each_concurrent(CONCURRENCY, |resource| async move {
+        let search_kind = async |resource: String| {
             let mut found = Found::default();
-            let result = timeout_at(deadline, read(&resource, namespace, words, &mut found, session)).await;
+            let result = timeout_at(
+                deadline,
+                read(&resource, &search.namespace, &words, &mut found, &session),
+            )
+            .await;
             let result = result.ok().context("the search took too long: choose a namespace");
             let error = result.flatten().err();
             let line = json!({"resource": resource, "hits": found.hits, "matches": found.matches, "objects": found.objects,
                 "error": error.as_ref().map(failure::words), "forbidden": error.as_ref().is_some_and(failure::is_forbidden)});
             chunks.line(line).await;
-        });
-        all.await;
+        };
+        stream::iter(resources)
+            .for_each_concurrent(CONCURRENCY, &search_kind)
+            .await;
     }))
 }
 
@@ -137,13 +142,22 @@ fn matched(doc: &Doc, words: &[String]) -> Option<Vec<String>> {
 
 /// Returns the labels, images, hosts and addresses of an object. Annotations and data may have secrets.
 fn texts(doc: &Doc) -> impl Iterator<Item = String> {
-    let labels = entries(&doc.value, "/metadata/labels").map(|(name, value)| format!("{name}={}", plain(value)));
-    let images = crate::objects::containers(doc).map(|container| text(container, "/image"));
-    let hosts = list(&doc.value, "/spec/rules").iter().map(|rule| text(rule, "/host"));
-    let of_node = list(&doc.value, "/status/addresses")
+    let labels = doc
+        .metadata()
+        .labels()
         .iter()
-        .map(|one| text(one, "/address"));
-    let addresses = [doc.text("/status/podIP"), doc.text("/spec/clusterIP")];
+        .map(|(name, value)| format!("{name}={value}"));
+    let images = crate::objects::containers(doc).map(Container::image);
+
+    // An object of any kind counts that has one of these fields.
+    let value = &doc.value;
+    let hosts = Ingress::new(value).spec().rules().iter().map(|rule| rule.host());
+    let of_node = Node::new(value).status().addresses().iter().map(|one| one.address());
+    let addresses = [
+        Pod::new(value).status().pod_ip(),
+        Service::new(value).spec().cluster_ip(),
+    ];
+
     labels.chain(images.chain(hosts).chain(of_node).chain(addresses).map(str::to_owned))
 }
 

@@ -27,7 +27,7 @@ fn held_by(pod: Pod<'_>) -> Resources {
 }
 
 /// Reads quantities by the names of their resources. If one is invalid, all count as nothing.
-pub fn amounts(map: Map<'_, &Value>) -> Resources {
+pub fn amounts<'a>(map: Map<'a, &'a Value>) -> Resources {
     let quantities = map.iter().filter_map(|(name, amount)| Some((name, amount.as_str()?)));
     Resources::from_quantities(quantities).unwrap_or_default()
 }

@@ -1,12 +1,24 @@
 //! The little that the rules need of an object, so that the objects of a large cluster need not be kept.
-use super::{Problem, status, volume_backups};
-use crate::capacity;
+use super::{Problem, capacity, status, volume_backups};
 use network_annotations::service::EXCLUDED_NODE;
-use sampan_api::{failures::Failure, pod_model::well_known, quantity::Resources, service_account::NODE_ANNOTATION};
-use sampan_manifests::doc::{Doc, list, number, text, text_map};
+use sampan_api::{
+    failures::Failure,
+    pod_model::well_known,
+    quantity::Resources,
+    service_account::NODE_ANNOTATION,
+    views::{
+        Cluster, CronJob, CustomResourceDefinition, EndpointSlice, Event, Ingress, IngressServiceBackend, Node,
+        PersistentVolume, PersistentVolumeClaim, Plugin, Pod, ReplicaSet, Service, ServiceSpec, StorageClass,
+        ValidatingWebhookConfiguration,
+    },
+};
+use sampan_manifests::doc::{AnyObject, Doc, owned_texts};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+
+/// The label of a Deployment's pods that has the end of their ReplicaSet's name.
+const TEMPLATE_HASH: &str = "pod-template-hash";
 
 pub type Labels = BTreeMap<String, String>;
 
@@ -106,32 +118,34 @@ impl Facts {
         let mut facts = Facts::new(&doc.value, status::of(doc));
         facts.detail = detail(doc, facts.problem.is_some());
         facts.resources = capacity::of(doc);
+
         // The Deployment reports for its ReplicaSets, of which the old ones have outdated templates.
         if doc.built_in_kind() == "ReplicaSet" && facts.owner.as_ref().is_some_and(|owner| owner.kind == "Deployment") {
-            (facts.problem, facts.detail) = (None, Detail::None);
+            facts.problem = None;
+            facts.detail = Detail::None;
         }
         facts
     }
 
     pub fn of_custom(value: &Value) -> Self {
         Facts {
-            detail: volume_backups::overdue(value).map_or(Detail::None, Detail::Deadline),
+            detail: volume_backups::overdue(AnyObject::new(value)).map_or(Detail::None, Detail::Deadline),
             ..Facts::new(value, status::of_custom(value))
         }
     }
 
     pub fn new(value: &Value, problem: Option<Problem>) -> Self {
-        let field = |pointer| text(value, pointer).to_owned();
-        let object = Reference {
-            namespace: field("/metadata/namespace"),
-            kind: field("/kind"),
-            name: field("/metadata/name"),
-            api_version: field("/apiVersion"),
-        };
+        let object = AnyObject::new(value);
+        let metadata = object.metadata();
         Facts {
-            object,
-            uid: field("/metadata/uid"),
-            owner: controller(value),
+            object: Reference {
+                namespace: metadata.namespace().to_owned(),
+                kind: object.kind().to_owned(),
+                name: metadata.name().to_owned(),
+                api_version: object.api_version().to_owned(),
+            },
+            uid: metadata.uid().to_owned(),
+            owner: controller(object),
             problem,
             detail: Detail::None,
             resources: Resources::default(),
@@ -139,152 +153,197 @@ impl Facts {
     }
 }
 
-fn controller(object: &Value) -> Option<Reference> {
-    let owner = list(object, "/metadata/ownerReferences")
-        .iter()
-        .find(|owner| owner["controller"] == true)?;
-    let (kind, name) = (text(owner, "/kind"), text(owner, "/name"));
-    let suffix = format!("-{}", text(object, "/metadata/labels/pod-template-hash"));
-    let (kind, name) = match name.strip_suffix(suffix.as_str()) {
-        Some(name) if kind == "ReplicaSet" => ("Deployment", name),
-        _ => (kind, name),
+fn controller(object: AnyObject<'_>) -> Option<Reference> {
+    let owner = object.controller()?;
+    let hash = object.metadata().labels().get(TEMPLATE_HASH).unwrap_or_default();
+    let (kind, name) = match owner.name().strip_suffix(&format!("-{hash}")) {
+        Some(name) if owner.kind() == "ReplicaSet" => ("Deployment", name),
+        _ => (owner.kind(), owner.name()),
     };
+
     Some(Reference {
-        namespace: text(object, "/metadata/namespace").to_owned(),
+        namespace: object.metadata().namespace().to_owned(),
         kind: kind.to_owned(),
         name: name.to_owned(),
-        api_version: text(owner, "/apiVersion").to_owned(),
+        api_version: owner.api_version().to_owned(),
     })
 }
 
+fn owned(text: Option<&str>) -> String {
+    text.unwrap_or_default().to_owned()
+}
+
 fn detail(doc: &Doc, has_problem: bool) -> Detail {
-    let (value, field) = (&doc.value, |pointer| doc.text(pointer).to_owned());
-    let metadata = |map: &str, key: &str| value["metadata"][map][key].as_str().unwrap_or_default().to_owned();
-    let is_ready = |endpoint: &Value| endpoint["conditions"]["ready"] != false;
+    let value = &doc.value;
     match doc.built_in_kind() {
-        "Pod" if has_problem => Detail::Pod {
-            node: field("/spec/nodeName"),
-            labels: text_map(value, "/metadata/labels"),
-            last_start: last_start(value),
-        },
+        "Pod" if has_problem => pod(Pod::new(value)),
         "Node" => node(doc),
+        // All of them have their template where a ReplicaSet has.
         "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
             Detail::Workload {
-                labels: text_map(value, "/spec/template/metadata/labels"),
+                labels: owned_texts(ReplicaSet::new(value).spec().template().metadata().labels()),
                 wants_pods: status::wanted_pods(doc) > 0,
             }
         }
-        "CronJob" => Detail::CronJob {
-            labels: text_map(value, "/spec/jobTemplate/spec/template/metadata/labels"),
-            is_suspended: doc.at("/spec/suspend") == true,
-            last_start: field("/status/lastScheduleTime"),
-            last_success: field("/status/lastSuccessfulTime"),
-        },
-        "Service" => service(doc),
-        "EndpointSlice" if list(value, "/endpoints").iter().any(is_ready) => Detail::Endpoints {
-            service: metadata("labels", well_known::SERVICE_NAME),
-            ports: names(value, "/ports"),
-        },
-        "Ingress" => Detail::Ingress {
-            services: backends(value),
-            filter: metadata("annotations", well_known::FILTER),
-        },
-        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => webhooks(list(value, "/webhooks")),
-        "CustomResourceDefinition" => webhooks(std::slice::from_ref(doc.at("/spec/conversion/webhook"))),
-        "Plugin" if doc.text("/spec/mode") == "Active" => Detail::ActivePlugin {
-            slot: field("/spec/slot"),
-        },
+        "CronJob" => cron_job(CronJob::new(value)),
+        "Service" => service(Service::new(value)),
+        "EndpointSlice" => endpoints(EndpointSlice::new(value)),
+        "Ingress" => ingress(Ingress::new(value)),
+        // Both kinds name their Services in the same fields.
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => {
+            webhooks(ValidatingWebhookConfiguration::new(value))
+        }
+        "CustomResourceDefinition" => conversion_webhook(CustomResourceDefinition::new(value)),
+        "Plugin" => plugin(Plugin::new(value)),
         "Cluster" => Detail::Cluster {
-            level: number(value, "/status/level"),
+            level: Cluster::new(value).status().level().unwrap_or(0),
         },
-        "PersistentVolumeClaim" if metadata("annotations", well_known::SELECTED_NODE).is_empty() => {
-            Detail::UnusedClaim {
-                class: field("/spec/storageClassName"),
+        "PersistentVolumeClaim" => claim(PersistentVolumeClaim::new(value)),
+        "PersistentVolume" => {
+            volume_backups::NodeVolume::of(PersistentVolume::new(value)).map_or(Detail::None, Detail::Volume)
+        }
+        "StorageClass" => class(StorageClass::new(value)),
+        "Event" => {
+            let event = Event::new(value);
+            Detail::Event {
+                about_uid: event.involved_object().uid().to_owned(),
+                revision: doc.revision(),
+                message: event.message().to_owned(),
             }
         }
-        "PersistentVolume" => volume_backups::NodeVolume::of(doc).map_or(Detail::None, Detail::Volume),
-        "StorageClass" if doc.text("/volumeBindingMode") == "WaitForFirstConsumer" => Detail::WaitingClass,
-        "Event" => Detail::Event {
-            about_uid: field("/involvedObject/uid"),
-            revision: doc.revision(),
-            message: field("/message"),
+        _ => Detail::None,
+    }
+}
+
+fn pod(pod: Pod<'_>) -> Detail {
+    let containers = pod.status().container_statuses().iter();
+    let states = containers.flat_map(|container| [container.state(), container.last_state()]);
+    let starts = states.filter_map(|state| state.terminated().started_at());
+
+    Detail::Pod {
+        node: pod.spec().node_name().to_owned(),
+        labels: owned_texts(pod.metadata().labels()),
+        last_start: owned(starts.max()),
+    }
+}
+
+fn node(doc: &Doc) -> Detail {
+    let node = Node::new(&doc.value);
+    let has_range = !node.spec().pod_cidr().is_empty();
+    let has_agent = node.metadata().annotations().contains_key(NODE_ANNOTATION);
+
+    Detail::Node(NodeFacts {
+        is_ready: doc.object().condition("Ready").status() == "True",
+        is_rootless: has_agent && !has_range,
+        may_announce: has_agent && has_range && !node.metadata().labels().contains_key(EXCLUDED_NODE),
+        certificate_expiry: owned(node.status().certificate_expiry()),
+        failures: Vec::deserialize(node.status().failures().json()).unwrap_or_default(),
+    })
+}
+
+fn cron_job(cron: CronJob<'_>) -> Detail {
+    let template = cron.spec().job_template().spec().template();
+    Detail::CronJob {
+        labels: owned_texts(template.metadata().labels()),
+        is_suspended: cron.spec().suspend(),
+        last_start: owned(cron.status().last_schedule_time()),
+        last_success: owned(cron.status().last_successful_time()),
+    }
+}
+
+fn service(service: Service<'_>) -> Detail {
+    let spec = service.spec();
+    let key = (service.metadata().namespace(), service.metadata().name());
+    let is_headless = spec.cluster_ip() == "None";
+
+    // The Kubernetes API may be turned off, and operators keep headless Services only for their names.
+    let is_api = key == (sampan_api::DEFAULT_NAMESPACE, "kubernetes");
+    // Each node is the endpoint of these Services for itself, without an EndpointSlice.
+    let is_dns = key == ("kube-system", "kube-dns");
+    let is_proxy = service.metadata().annotations().contains_key(well_known::PROXY);
+    if is_api
+        || is_proxy
+        || ((is_headless || is_dns) && spec.selector().is_empty())
+        || spec.type_() == ServiceSpec::TYPE_EXTERNAL_NAME
+    {
+        return Detail::None;
+    }
+
+    let ports = spec.ports().iter().filter(|_| !is_headless);
+    Detail::Service {
+        selector: owned_texts(spec.selector()),
+        ports: ports.map(|port| port.name().to_owned()).collect(),
+    }
+}
+
+fn endpoints(slice: EndpointSlice<'_>) -> Detail {
+    let mut all = slice.endpoints().iter();
+    if all.all(|endpoint| endpoint.conditions().ready() == Some(false)) {
+        return Detail::None;
+    }
+
+    Detail::Endpoints {
+        service: owned(slice.metadata().labels().get(well_known::SERVICE_NAME)),
+        ports: slice.ports().iter().map(|port| port.name().to_owned()).collect(),
+    }
+}
+
+fn ingress(ingress: Ingress<'_>) -> Detail {
+    let spec = ingress.spec();
+    let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
+    let backends = paths.map(|path| path.backend()).chain([spec.default_backend()]);
+    let services = backends.map(|backend| backend.service());
+    let named = services.filter(|service| service.has(IngressServiceBackend::NAME));
+
+    Detail::Ingress {
+        services: named.map(|service| service.name().to_owned()).collect(),
+        filter: owned(ingress.metadata().annotations().get(well_known::FILTER)),
+    }
+}
+
+fn webhooks(configuration: ValidatingWebhookConfiguration<'_>) -> Detail {
+    let all = configuration
+        .webhooks()
+        .iter()
+        .map(|webhook| webhook.client_config().service());
+    let services = all.filter(|service| service.is_set());
+    let names = services.map(|service| (service.namespace().to_owned(), service.name().to_owned()));
+    Detail::Webhooks {
+        services: names.collect(),
+    }
+}
+
+fn conversion_webhook(definition: CustomResourceDefinition<'_>) -> Detail {
+    let service = definition.spec().conversion().webhook().client_config().service();
+    let name = service
+        .is_set()
+        .then(|| (service.namespace().to_owned(), service.name().to_owned()));
+    Detail::Webhooks {
+        services: Vec::from_iter(name),
+    }
+}
+
+fn plugin(plugin: Plugin<'_>) -> Detail {
+    match plugin.spec().mode() {
+        "Active" => Detail::ActivePlugin {
+            slot: plugin.spec().slot().to_owned(),
         },
         _ => Detail::None,
     }
 }
 
-fn last_start(pod: &Value) -> String {
-    let containers = list(pod, "/status/containerStatuses").iter();
-    let starts = containers
-        .flat_map(|one| ["/state/terminated/startedAt", "/lastState/terminated/startedAt"].map(|at| text(one, at)));
-    starts.max().unwrap_or_default().to_owned()
-}
-
-fn node(node: &Doc) -> Detail {
-    let (metadata, has_range) = (&node.value["metadata"], !node.text("/spec/podCIDR").is_empty());
-    let has_agent = !metadata["annotations"][NODE_ANNOTATION].is_null();
-    Detail::Node(NodeFacts {
-        is_ready: node.condition("Ready")["status"] == "True",
-        is_rootless: has_agent && !has_range,
-        may_announce: has_agent && has_range && metadata["labels"][EXCLUDED_NODE].is_null(),
-        certificate_expiry: node.text("/status/certificateExpiry").to_owned(),
-        failures: Vec::deserialize(node.at("/status/failures")).unwrap_or_default(),
-    })
-}
-
-fn webhooks(all: &[Value]) -> Detail {
-    let services = all
-        .iter()
-        .filter_map(|webhook| webhook.pointer("/clientConfig/service"));
-    let name = |service| {
-        (
-            text(service, "/namespace").to_owned(),
-            text(service, "/name").to_owned(),
-        )
-    };
-    Detail::Webhooks {
-        services: services.filter(|service| service.is_object()).map(name).collect(),
+fn claim(claim: PersistentVolumeClaim<'_>) -> Detail {
+    match claim.metadata().annotations().get(well_known::SELECTED_NODE) {
+        None | Some("") => Detail::UnusedClaim {
+            class: owned(claim.spec().storage_class_name()),
+        },
+        Some(_) => Detail::None,
     }
 }
 
-fn names(value: &Value, pointer: &str) -> Vec<String> {
-    list(value, pointer)
-        .iter()
-        .map(|item| text(item, "/name").to_owned())
-        .collect()
-}
-
-fn service(service: &Doc) -> Detail {
-    let selector = text_map(&service.value, "/spec/selector");
-    let is_headless = service.text("/spec/clusterIP") == "None";
-    // The Kubernetes API may be turned off, and operators keep headless Services only for their names.
-    let is_api = (service.namespace(), service.name()) == (sampan_api::DEFAULT_NAMESPACE, "kubernetes");
-    // Each node is the endpoint of these Services for itself, without an EndpointSlice.
-    let is_dns = (service.namespace(), service.name()) == ("kube-system", "kube-dns");
-    let is_proxy = text_map(&service.value, "/metadata/annotations").contains_key(well_known::PROXY);
-    if is_api
-        || is_proxy
-        || ((is_headless || is_dns) && selector.is_empty())
-        || service.text("/spec/type") == "ExternalName"
-    {
-        return Detail::None;
+fn class(class: StorageClass<'_>) -> Detail {
+    match class.volume_binding_mode() {
+        StorageClass::VOLUME_BINDING_MODE_WAIT_FOR_FIRST_CONSUMER => Detail::WaitingClass,
+        _ => Detail::None,
     }
-    let ports = if is_headless {
-        Vec::new()
-    } else {
-        names(&service.value, "/spec/ports")
-    };
-    Detail::Service { selector, ports }
-}
-
-fn backends(ingress: &Value) -> Vec<String> {
-    let paths = list(ingress, "/spec/rules")
-        .iter()
-        .flat_map(|rule| list(rule, "/http/paths"));
-    let backends = paths
-        .map(|path| &path["backend"])
-        .chain([&ingress["spec"]["defaultBackend"]]);
-    backends
-        .filter_map(|backend| Some(backend["service"]["name"].as_str()?.to_owned()))
-        .collect()
 }

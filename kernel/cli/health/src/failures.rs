@@ -9,13 +9,9 @@ use std::collections::BTreeMap;
 
 /// Returns each failure once, with the object that it concerns.
 pub fn of_nodes(inventory: &Inventory) -> Vec<(&Reference, Problem)> {
-    let (mut found, mut announcers) = (BTreeMap::<_, (&Failure, Vec<&str>)>::new(), 0);
-    for node in inventory
-        .lists
-        .get("nodes")
-        .into_iter()
-        .flat_map(|list| list.objects.values())
-    {
+    let mut found = BTreeMap::<_, (&Failure, Vec<&str>)>::new();
+    let mut announcers = 0;
+    for node in inventory.all("nodes") {
         // The report of a node that is not ready may be old.
         let Detail::Node(own) = &node.detail else { continue };
         announcers += usize::from(own.is_ready && own.may_announce);
@@ -41,12 +37,15 @@ pub fn of_nodes(inventory: &Inventory) -> Vec<(&Reference, Problem)> {
             }
         }
     }
+
     if found.is_empty() {
         return Vec::new();
     }
+
     let all = inventory.lists.values().flat_map(|list| list.objects.values());
     let objects =
         BTreeMap::from_iter(all.map(|Facts { object, .. }| ([&*object.kind, &object.namespace, &object.name], object)));
+
     let problems = found.into_iter().filter_map(|((object, ..), (failure, nodes))| {
         // One node that can answer for an address is enough.
         let is_harmless = failure.reason == NOT_ANNOUNCED && nodes.len() < announcers;

@@ -1,5 +1,8 @@
 //! The lists that the rules need, and how far each has been read.
-use super::{facts::Facts, restrictions};
+use super::{
+    facts::{Facts, Reference},
+    restrictions,
+};
 use sampan_api::{definition, ingress_references::INGRESSES, kinds, plugin, rpc};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -48,13 +51,24 @@ pub struct Focus {
 }
 
 impl Focus {
-    pub(crate) fn is_of_kind(&self, kind: &str) -> bool {
+    fn is_of_kind(&self, kind: &str) -> bool {
         // Of the custom kinds, only that of the object is read.
         kinds::of_resource(&self.resource).map_or(kind != "Node", |own| own.kind == kind)
     }
 }
 
 impl Scope {
+    /// Returns whether the problems in a list belong into the report. Other lists are read only to explain those.
+    pub(crate) fn shows_list(&self, name: &str) -> bool {
+        let is_wanted = |only: &Focus| [&only.resource, "pods", CUSTOM].contains(&name);
+        self.only.as_ref().is_none_or(is_wanted) && ![WARNINGS, RESOLUTIONS].contains(&name)
+    }
+
+    pub(crate) fn shows(&self, object: &Reference) -> bool {
+        let is_wanted = |only: &Focus| only.name == object.name && only.is_of_kind(&object.kind);
+        self.only.as_ref().is_none_or(is_wanted)
+    }
+
     /// Returns the built-in lists, by name.
     pub(crate) fn sources(&self) -> Vec<(&'static str, rpc::Selection)> {
         let events = |fields: &str| rpc::Selection::within("events", &self.namespace).with_fields(fields.to_owned());
@@ -153,6 +167,11 @@ pub struct Inventory {
 }
 
 impl Inventory {
+    /// Returns the objects of a list, be it complete or not.
+    pub fn all(&self, name: &str) -> impl Iterator<Item = &Facts> {
+        self.lists.get(name).into_iter().flat_map(|list| list.objects.values())
+    }
+
     /// Returns a list if it is complete, so that the absence of an object means something.
     pub fn complete(&self, name: &str) -> Option<&List> {
         self.lists.get(name).filter(|list| list.state == State::Read)

@@ -28,7 +28,8 @@ pub async fn add(report: &mut Report, session: &Session) {
 }
 
 async fn read(request: rpc::LogsRequest, session: &Session) -> Result<String> {
-    let (mut log, mut bytes) = (session.logs(request).await?, Vec::new());
+    let mut log = session.logs(request).await?;
+    let mut bytes = Vec::new();
     while let Some(chunk) = log.next().await?.filter(|_| bytes.len() < MAX_BYTES) {
         bytes.extend(chunk);
     }

@@ -18,6 +18,7 @@ mod status;
 mod tests;
 mod versions;
 mod volume_backups;
+mod warnings;
 
 pub use backups::backups;
 pub use inventory::{Focus, Scope};
@@ -25,9 +26,9 @@ pub use read::{check, watch};
 pub use report::{Count, Finding, Report};
 pub use status::of;
 
-use sampan_manifests::doc::text;
+use sampan_api::views::Condition;
+use sampan_manifests::doc::Doc;
 use serde::Serialize;
-use serde_json::Value;
 
 /// The reason of a workload that lacks pods. Its causes are those of its pods.
 const UNAVAILABLE: &str = "Unavailable";
@@ -73,10 +74,21 @@ impl Problem {
         Problem::new(Level::Wrong, reason, message, "")
     }
 
-    fn of_condition(condition: &Value) -> Self {
-        let field = |pointer: &str| text(condition, pointer);
-        let reason = condition["reason"].as_str().unwrap_or(field("/type"));
-        Problem::new(Level::Wrong, reason, field("/message"), field("/lastTransitionTime"))
+    fn of_condition(condition: Condition<'_>) -> Self {
+        let reason = if condition.has(Condition::REASON) {
+            condition.reason()
+        } else {
+            condition.type_()
+        };
+        let since = condition.last_transition_time().unwrap_or_default();
+        Problem::new(Level::Wrong, reason, condition.message(), since)
+    }
+
+    /// Returns the problem of the first of these conditions that has the status.
+    fn with_status(doc: &Doc, types: &[&str], status: &str) -> Option<Self> {
+        let mut conditions = types.iter().map(|name| doc.object().condition(name));
+        let found = conditions.find(|condition| condition.status() == status);
+        found.map(Problem::of_condition)
     }
 
     fn at(self, level: Level) -> Self {

@@ -40,6 +40,7 @@ pub async fn check(servers: &rpc::StatusResponse, namespace: &str, session: &Ses
         inventory.outage = Some("the servers have no leader, so their objects may be outdated".to_owned());
         return Report::of(&inventory, &scope);
     }
+
     let lists = scope.sources().into_iter().map(async |(name, selection)| {
         let listed = built_in(&selection, session).await;
         (name, listed.map_or_else(|error| failed(&error), |(list, _)| list))
@@ -51,6 +52,7 @@ pub async fn check(servers: &rpc::StatusResponse, namespace: &str, session: &Ses
     {
         inventory.lists.insert(CUSTOM, custom(&scope, session).await);
     }
+
     let mut report = Report::of(&inventory, &scope);
     last_lines::add(&mut report, session).await;
     report
@@ -110,40 +112,40 @@ async fn poll(scope: &Scope, inventory: &RefCell<Inventory>, session: &Session) 
 pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusResponse) {
     let mut list = List::empty(State::Read);
     for member in &servers.members {
-        let quota = if member.is_at_quota() {
-            "the state has reached its quota"
-        } else {
-            ""
-        };
-        let silence = if member.is_cut_off() {
-            "the leader does not hear from it"
-        } else {
-            ""
-        };
-        let key_at_risk = super::backups::key_at_risk(member);
-        let causes = [
-            ("Stuck", member.stuck.as_str()),
-            ("Away", &member.away),
-            ("CutOff", silence),
-            ("QuotaReached", quota),
-            (
-                "BackupFailed",
-                member.snapshots.as_ref().map_or("", |taken| &taken.failure),
-            ),
-            ("BackupKeyOnlyOnServer", &key_at_risk),
-        ];
-        let cause = causes.into_iter().find(|(_, message)| !message.is_empty());
         let server = json!({"kind": "Server", "metadata": {"name": member.name, "uid": member.id.to_string()}});
-        list.insert(Facts::new(
-            &server,
-            cause.map(|(reason, message)| Problem::wrong(reason, message)),
-        ));
+        list.insert(Facts::new(&server, problem_of_server(member)));
     }
     inventory.lists.insert(SERVERS, list);
+
     inventory.time_ms = servers.time_ms;
     inventory.is_other_build = !servers.version.is_empty() && servers.version != sampan_api::version::full();
     inventory.backups = backups(servers);
     inventory.silent_nodes.clone_from(&servers.silent_nodes);
+}
+
+fn problem_of_server(member: &rpc::Member) -> Option<Problem> {
+    let only_if = |is_so: bool, message| if is_so { message } else { "" };
+    let key_at_risk = super::backups::key_at_risk(member);
+    let causes = [
+        ("Stuck", member.stuck.as_str()),
+        ("Away", &member.away),
+        (
+            "CutOff",
+            only_if(member.is_cut_off(), "the leader does not hear from it"),
+        ),
+        (
+            "QuotaReached",
+            only_if(member.is_at_quota(), "the state has reached its quota"),
+        ),
+        (
+            "BackupFailed",
+            member.snapshots.as_ref().map_or("", |taken| &taken.failure),
+        ),
+        ("BackupKeyOnlyOnServer", &key_at_risk),
+    ];
+
+    let (reason, message) = causes.into_iter().find(|(_, message)| !message.is_empty())?;
+    Some(Problem::wrong(reason, message))
 }
 
 /// Keeps a built-in list up to date.
@@ -169,6 +171,7 @@ async fn follow(
 ) -> Result<()> {
     let (list, revision) = built_in(selection, session).await?;
     inventory.borrow_mut().lists.insert(name, list);
+
     let Some(revision) = revision else { return Ok(()) };
     let mut watcher = session.watch(selection.clone(), revision);
     loop {
@@ -208,8 +211,10 @@ async fn read(
         stale: true,
         ..rpc::ListRequest::default()
     };
+
     let all = async {
-        let (mut pages, mut revision) = (session.pages(request).await?, None);
+        let mut pages = session.pages(request).await?;
+        let mut revision = None;
         while let Some(page) = pages.next().await? {
             for object in &page.objects {
                 list.insert(facts(serde_json::from_slice(&object.json)?)?);
@@ -218,6 +223,7 @@ async fn read(
         }
         Ok(revision)
     };
+
     match all.await {
         Err(error) if failure::is_not_found(&error) => Ok(None),
         read => read,
@@ -242,7 +248,8 @@ async fn custom(scope: &Scope, session: &Session) -> List {
 
 async fn read_custom(scope: &Scope, list: &mut List, session: &Session) -> Result<()> {
     let discover = || async { session.objects().discover(rpc::DiscoverRequest::default()).await };
-    let (mut seen, mut result) = (HashSet::new(), Ok(()));
+    let mut seen = HashSet::new();
+    let mut result = Ok(());
     for kind in session.retry(discover).await?.kinds.iter().filter(|kind| kind.custom) {
         let all = rpc::Selection::within(&kind.resource, if kind.namespaced { &scope.namespace } else { "" });
         let selection = match &scope.only {

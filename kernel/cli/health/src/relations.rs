@@ -2,8 +2,9 @@
 use super::{
     Level, Problem, TERMINATING, UNAVAILABLE,
     facts::{Detail, Facts, Labels, Reference},
-    inventory::{CLASSES, CRON_JOBS, Inventory, RESOLUTIONS, SLICES, WARNINGS},
+    inventory::{CLASSES, CRON_JOBS, Inventory, SLICES},
     versions::OUTDATED,
+    warnings::Warnings,
 };
 use sampan_api::plugin;
 use sampan_printers::Moment;
@@ -30,24 +31,12 @@ const WITHOUT_STATUS: [&str; 5] = [
 /// The warning that a controller's write has failed, as when admission refuses it.
 const RECONCILE_FAILED: &str = "ReconcileFailed";
 
-/// Warnings that are never the cause: the objects say whether the first three are still true, and the others break nothing.
-const NO_CAUSES: [&str; 5] = [
-    "FailedScheduling",
-    "ServiceMissing",
-    "FilterMissing",
-    "AnnotationIgnored",
-    "SchedulerLimit",
-];
-
 pub struct Relations<'a> {
     inventory: &'a Inventory,
     /// The only namespace whose objects are known; empty stands for all.
     namespace: &'a str,
     now: Moment,
-    /// The revision of the latest warning about each UID, and that warning.
-    warnings: HashMap<&'a str, (u64, &'a Problem)>,
-    /// The latest failure of a probe that restarts its container, by the UID of the pod.
-    fatal_probes: HashMap<&'a str, &'a Problem>,
+    warnings: Warnings<'a>,
     /// The name of a node without root, if there is one.
     rootless: Option<&'a str>,
     /// The ports that have a ready endpoint, by the namespace and name of their Service.
@@ -60,90 +49,66 @@ pub struct Relations<'a> {
 
 impl<'a> Relations<'a> {
     pub fn new(inventory: &'a Inventory, namespace: &'a str, now: Moment) -> Self {
-        let all = |name| {
-            inventory
-                .lists
-                .get(name)
-                .into_iter()
-                .flat_map(|list| list.objects.values())
-        };
-        let mut resolutions: HashMap<_, Vec<_>> = HashMap::new();
-        for (uid, revision, message) in all(RESOLUTIONS).filter_map(event) {
-            resolutions.entry(uid).or_default().push((revision, message));
-        }
-        let (mut warnings, mut fatal_probes) = (HashMap::new(), HashMap::<_, &Problem>::new());
-        for ((uid, revision, message), warning) in
-            all(WARNINGS).filter_map(|facts| event(facts).zip(facts.problem.as_ref()))
-        {
-            let is_fatal = ["Liveness probe failed", "Startup probe failed"]
-                .iter()
-                .any(|words| message.starts_with(words));
-            if is_fatal && fatal_probes.get(uid).is_none_or(|known| known.since < warning.since) {
-                fatal_probes.insert(uid, warning);
-            }
-            let mut resolved = resolutions.get(uid).into_iter().flatten();
-            let is_resolved = resolved.any(|(at, text)| *at > revision && text.ends_with(message));
-            let is_latest = warnings.get(uid).is_none_or(|(latest, _)| *latest < revision);
-            if is_latest && !is_resolved && !NO_CAUSES.contains(&warning.reason.as_str()) {
-                warnings.insert(uid, (revision, warning));
-            }
-        }
         let mut served: HashMap<_, Vec<_>> = HashMap::new();
-        for slice in all(SLICES) {
+        for slice in inventory.all(SLICES) {
             if let Detail::Endpoints { service, ports } = &slice.detail {
-                served
-                    .entry((slice.object.namespace.as_str(), service.as_str()))
-                    .or_default()
-                    .extend(ports);
+                let key = (slice.object.namespace.as_str(), service.as_str());
+                served.entry(key).or_default().extend(ports);
             }
         }
-        let busy = all("pods")
-            .filter(|pod| is_troubled(pod))
-            .filter_map(|pod| pod.owner.as_ref())
-            .collect();
+
+        let troubled_pods = inventory.all("pods").filter(|pod| is_troubled(pod));
+        let is_rootless = |node: &&Facts| matches!(&node.detail, Detail::Node(own) if own.is_rootless);
+        let rootless = inventory.all("nodes").find(is_rootless);
+        let nodes = inventory.complete("nodes");
+
         Relations {
             inventory,
             namespace,
             now,
-            warnings,
-            fatal_probes,
-            rootless: all("nodes")
-                .find(|node| matches!(&node.detail, Detail::Node(own) if own.is_rootless))
-                .map(|node| node.object.name.as_str()),
+            warnings: Warnings::new(inventory),
+            rootless: rootless.map(|node| node.object.name.as_str()),
             served,
-            busy,
-            nodes: inventory
-                .complete("nodes")
-                .map(|all| all.within("").map(|node| &node.object.name).collect()),
+            busy: troubled_pods.filter_map(|pod| pod.owner.as_ref()).collect(),
+            nodes: nodes.map(|all| all.within("").map(|node| &node.object.name).collect()),
         }
     }
 
     /// Returns an object's most important problem.
     pub fn problem(&self, facts: &Facts) -> Option<Problem> {
-        let warning = self.warnings.get(facts.uid.as_str()).map(|(_, warning)| *warning);
-        if let Detail::Pod { node, .. } = &facts.detail
-            && is_troubled(facts)
-            && !node.is_empty()
-            && self.nodes.as_ref().is_some_and(|all| !all.contains(node))
-        {
-            return Some(Problem::wrong(
-                "NodeMissing",
-                &format!("its node \"{node}\" does not exist"),
-            ));
+        if let Some(problem) = self.missing_node(facts) {
+            return Some(problem);
         }
+
         // This program can tell which parts fit the servers only if it is of their build.
         let is_known = |own: &&Problem| own.reason != OUTDATED || !self.inventory.is_other_build;
+        let warning = self.warnings.latest(&facts.uid);
         if let Some(own) = facts.problem.as_ref().filter(is_known) {
             let is_harmless = self.is_superseded(facts, own) || (warning.is_none() && self.awaits_pod(facts, own));
             return (!is_harmless).then(|| self.with_cause(facts, self.explain(facts, own, warning)));
         }
-        if let Some(node) = self
-            .rootless
-            .filter(|_| facts.object.api_version == "networking.k8s.io/v1" && facts.object.kind == "NetworkPolicy")
-        {
-            let message = format!("the pods that it restricts do not run on the node {node}, which runs without root");
-            return Some(Problem::wrong("NotEnforced", &message));
-        }
+
+        self.unenforced_policy(&facts.object)
+            .or_else(|| self.beyond_status(facts, warning))
+    }
+
+    fn missing_node(&self, pod: &Facts) -> Option<Problem> {
+        let Detail::Pod { node, .. } = &pod.detail else {
+            return None;
+        };
+        let is_missing = is_troubled(pod) && !node.is_empty() && !self.nodes.as_ref()?.contains(node);
+        is_missing.then(|| Problem::wrong("NodeMissing", &format!("its node \"{node}\" does not exist")))
+    }
+
+    fn unenforced_policy(&self, object: &Reference) -> Option<Problem> {
+        let is_policy = object.api_version == "networking.k8s.io/v1" && object.kind == "NetworkPolicy";
+        let node = self.rootless.filter(|_| is_policy)?;
+        let message = format!("the pods that it restricts do not run on the node {node}, which runs without root");
+        Some(Problem::wrong("NotEnforced", &message))
+    }
+
+    /// Returns the problem of an object whose own status shows none.
+    fn beyond_status(&self, facts: &Facts, warning: Option<&Problem>) -> Option<Problem> {
         match &facts.detail {
             Detail::Service { selector, ports } => {
                 let own = self.service(&facts.object, selector, ports)?;
@@ -193,8 +158,8 @@ impl<'a> Relations<'a> {
             }
             Detail::Pod { last_start, .. } if problem.log.is_some() => {
                 if let Some(probe) = self
-                    .fatal_probes
-                    .get(facts.uid.as_str())
+                    .warnings
+                    .fatal_probe(&facts.uid)
                     .filter(|probe| probe.since >= *last_start)
                 {
                     problem.message = format!("{}, after: {}", problem.message, probe.message);
@@ -277,13 +242,20 @@ impl<'a> Relations<'a> {
                 &format!("no endpoint has the target of {port}"),
             ));
         }
+
         if selector.is_empty() {
             return Some(Problem::wrong(
                 "NoEndpoints",
                 "it has no selector, and no EndpointSlice gives it a ready endpoint",
             ));
         }
-        let (mut is_idle, mut is_wanted) = (false, false);
+        self.without_pods(service, selector)
+    }
+
+    /// Returns why the selector of a Service finds no ready pod, unless its workloads want none.
+    fn without_pods(&self, service: &Reference, selector: &Labels) -> Option<Problem> {
+        let mut is_idle = false;
+        let mut is_wanted = false;
         for facts in self
             .inventory
             .lists
@@ -299,6 +271,7 @@ impl<'a> Relations<'a> {
             if !selector.iter().all(|(key, value)| labels.get(key) == Some(value)) {
                 continue;
             }
+
             // The pod or its workload is listed with the cause.
             if wants_pods && is_troubled(facts) {
                 return Some(Problem::new(
@@ -311,6 +284,7 @@ impl<'a> Relations<'a> {
             is_idle |= !wants_pods;
             is_wanted |= wants_pods;
         }
+
         let labels = Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}"))).join(",");
         let message = format!("no ready pod has the labels {labels} and the target port");
         (is_wanted || !is_idle).then(|| Problem::wrong("NoEndpoints", &message))
@@ -366,16 +340,4 @@ fn is_troubled(facts: &Facts) -> bool {
         .problem
         .as_ref()
         .is_some_and(|problem| problem.level != Level::Past)
-}
-
-/// Returns the UID that an event is about, its revision and its message.
-fn event(facts: &Facts) -> Option<(&str, u64, &str)> {
-    match &facts.detail {
-        Detail::Event {
-            about_uid,
-            revision,
-            message,
-        } => Some((about_uid, *revision, message)),
-        _ => None,
-    }
 }

@@ -1,13 +1,12 @@
 //! Groups problems into findings, each workload with the causes that its pods show, and gives the verdict.
 use super::{
-    Level, Problem,
+    Level, Problem, capacity,
     facts::{Facts, Reference},
     failures,
-    inventory::{CUSTOM, Inventory, RESOLUTIONS, Scope, State, WARNINGS},
+    inventory::{Inventory, List, Scope, State},
     relations::Relations,
     slots,
 };
-use crate::capacity;
 use sampan_api::time::Timestamp;
 use sampan_printers::Moment;
 use serde::Serialize;
@@ -134,6 +133,23 @@ impl Findings {
         })
     }
 
+    /// Adds the problems of a list's objects, and counts them.
+    fn add_list(&mut self, list: &List, relations: &Relations<'_>) -> Count {
+        let mut troubled = 0;
+        for facts in list.objects.values() {
+            if let Some(problem) = relations.problem(facts) {
+                troubled += 1;
+                self.add(facts, problem);
+            }
+        }
+
+        Count {
+            all: list.objects.len(),
+            troubled,
+            resources: capacity::sum(list.objects.values().map(|facts| facts.resources)),
+        }
+    }
+
     fn add(&mut self, facts: &Facts, problem: Problem) {
         let Some(owner) = facts.owner.as_ref().filter(|_| facts.object.kind == "Pod") else {
             // Nothing replaces a failed pod without a controller.
@@ -145,6 +161,7 @@ impl Findings {
             self.about(&facts.object).own = Some(problem.at(level));
             return;
         };
+
         let causes = &mut self.about(owner).causes;
         match causes
             .iter_mut()
@@ -190,63 +207,54 @@ impl Report {
     }
 
     fn find(&mut self, inventory: &Inventory, scope: &Scope) {
-        let time = inventory
-            .time_ms
-            .and_then(|millis| Moment::parse(&Timestamp::from_millis(millis).to_string()).ok());
-        let relations = Relations::new(inventory, &scope.namespace, time.unwrap_or_else(Moment::now));
+        let relations = Relations::new(inventory, &scope.namespace, cluster_time(inventory));
         let mut findings = Findings::default();
         for (name, list) in &inventory.lists {
             if let State::Failed(error) = &list.state {
                 self.not_checked.insert(error.clone());
             }
-            let is_shown = scope
-                .only
-                .as_ref()
-                .is_none_or(|only| [&only.resource, "pods", CUSTOM].contains(name));
-            if !is_shown || [WARNINGS, RESOLUTIONS].contains(name) {
+            if !scope.shows_list(name) {
                 continue;
             }
-            let mut count = Count {
-                all: list.objects.len(),
-                troubled: 0,
-                resources: capacity::sum(list.objects.values().map(|facts| facts.resources)),
-            };
-            for facts in list.objects.values() {
-                if let Some(problem) = relations.problem(facts) {
-                    count.troubled += 1;
-                    findings.add(facts, problem);
-                }
-            }
+
+            let count = findings.add_list(list, &relations);
             if list.state == State::Read {
                 self.counts.insert(name, count);
             }
         }
+
         for (plugin, problem) in slots::empty(inventory).into_iter().filter(|_| scope.only.is_none()) {
             findings.about(&plugin).own.get_or_insert(problem);
         }
+
         for (object, failure) in failures::of_nodes(inventory) {
-            if scope
-                .only
-                .as_ref()
-                .is_none_or(|only| only.name == object.name && only.is_of_kind(&object.kind))
-            {
+            if scope.shows(object) {
                 findings.about(object).add_failure(failure);
             }
         }
-        if !scope.namespace.is_empty()
-            && inventory
-                .complete("namespaces")
-                .is_some_and(|list| list.objects.is_empty())
-        {
-            let namespace = Reference {
-                kind: "Namespace".to_owned(),
-                name: scope.namespace.clone(),
-                api_version: "v1".to_owned(),
-                ..Reference::default()
-            };
+
+        if let Some(namespace) = missing_namespace(inventory, scope) {
             findings.about(&namespace).own = Some(Problem::wrong("NotFound", "the namespace does not exist"));
         }
+
         (self.problems, self.in_progress) = findings.0.into_values().partition(|finding| finding.has(Level::Wrong));
         self.in_progress.retain(|finding| finding.has(Level::Waiting));
     }
+}
+
+/// Returns the time that the servers have reported, or else that of this machine.
+fn cluster_time(inventory: &Inventory) -> Moment {
+    let moment = |millis| Moment::parse(&Timestamp::from_millis(millis).to_string()).ok();
+    inventory.time_ms.and_then(moment).unwrap_or_else(Moment::now)
+}
+
+/// Returns the namespace that is checked, if it is known not to exist.
+fn missing_namespace(inventory: &Inventory, scope: &Scope) -> Option<Reference> {
+    let is_missing = !scope.namespace.is_empty() && inventory.complete("namespaces")?.objects.is_empty();
+    is_missing.then(|| Reference {
+        kind: "Namespace".to_owned(),
+        name: scope.namespace.clone(),
+        api_version: "v1".to_owned(),
+        ..Reference::default()
+    })
 }

@@ -1,7 +1,8 @@
 //! Finds stored restrictions that cannot work, by the rule with which the servers refuse new ones.
 use super::Problem;
+use sampan_api::views::Pod;
 use sampan_kinds::schema;
-use sampan_manifests::doc::{Doc, is_true};
+use sampan_manifests::doc::Doc;
 
 /// The resources that are read only for this rule.
 pub const RESOURCES: &[&str] = &[
@@ -17,8 +18,8 @@ pub const RESOURCES: &[&str] = &[
 pub fn failing_open(doc: &Doc) -> Option<Problem> {
     let matters = match doc.built_in_kind() {
         // A workload reports for its pods, since its template has to change.
-        "Pod" => doc.controller().is_none() && doc.text("/status/phase") != "Succeeded",
-        "Job" => !is_true(&doc.value, "Complete"),
+        "Pod" => doc.object().controller().is_none() && Pod::new(&doc.value).status().phase() != "Succeeded",
+        "Job" => doc.object().condition("Complete").status() != "True",
         "Deployment"
         | "ReplicaSet"
         | "ReplicationController"
@@ -29,6 +30,7 @@ pub fn failing_open(doc: &Doc) -> Option<Problem> {
         | "ValidatingWebhookConfiguration" => true,
         _ => RESOURCES.contains(&doc.kind.resource),
     };
+
     let report = matters.then(|| schema::check(doc.kind, &doc.value))?;
     let cause = report.failing_open.first()?;
     Some(Problem::wrong(

@@ -21,14 +21,17 @@ pub fn empty(inventory: &Inventory) -> Vec<(Reference, Problem)> {
     let Some(plugins) = inventory.complete(plugin::RESOURCE).filter(|_| is_current) else {
         return Vec::new();
     };
+
     let is_filled = |name: &str| {
         let mut all = plugins.within("");
         all.any(|known| matches!(&known.detail, Detail::ActivePlugin { slot } if slot == name))
     };
     let is_kept = plugins.within("").any(|known| known.object.name == KEPT_NETWORK_POLICY);
+
     let builtins = sampan_builtin::DECLARED.iter();
     let missing =
         builtins.filter(|builtin| builtin.mode == Mode::Active && !builtin.is_default && !is_filled(builtin.slot));
+
     Vec::from_iter(missing.map(|builtin| {
         let effect = match builtin.slot {
             NETWORK_POLICY if is_kept => format!(", and only \"{KEPT_NETWORK_POLICY}\" enforces NetworkPolicies"),

@@ -2,6 +2,7 @@
 use super::Problem;
 use data_encoding::HEXLOWER;
 use sampan_addons::{BACKUP_CONTROLLER, FEDERATION_CONTROLLER, SHIPPER_IMAGE, WORKER_IMAGE};
+use sampan_api::views::{DaemonSet, Deployment, Plugin, PodTemplateSpec};
 use sampan_manifests::doc::Doc;
 use sha2::{Digest, Sha256};
 
@@ -13,28 +14,56 @@ const SHIP: &str = "`sampan logs ship` with its flags";
 
 /// Returns a problem for a log shipper, the controller of backups, or a federation's controller or worker, of another build than this one.
 pub fn outdated(doc: &Doc) -> Option<Problem> {
-    let (digest, component, command) = match doc.built_in_kind() {
-        "Plugin" if doc.name() == "federation" && doc.text("/spec/mode") == "Active" => (
-            doc.text("/spec/digest").trim_start_matches("sha256:"),
-            FEDERATION_CONTROLLER,
-            JOIN,
-        ),
-        "Plugin" if doc.name() == backup_model::PLUGIN && doc.text("/spec/mode") == "Active" => (
-            doc.text("/spec/digest").trim_start_matches("sha256:"),
-            BACKUP_CONTROLLER,
-            BACK_UP,
-        ),
-        "Deployment" | "DaemonSet" => {
-            // The tag is the beginning of the component's digest.
-            let (repository, tag) = doc.text("/spec/template/spec/containers/0/image").split_once(':')?;
-            let mut images = [(SHIPPER_IMAGE, SHIP), (WORKER_IMAGE, JOIN)].into_iter();
-            let ((_, component), command) = images.find(|((name, _), _)| *name == repository)?;
-            (tag, component, command)
-        }
+    let part = match doc.built_in_kind() {
+        "Plugin" => controller(Plugin::new(&doc.value))?,
+        "Deployment" => image(Deployment::new(&doc.value).spec().template())?,
+        "DaemonSet" => image(DaemonSet::new(&doc.value).spec().template())?,
         _ => return None,
     };
-    let message = format!("it is not of this sampan's version: after an upgrade, repeat {command}");
-    (!hex_digest(component).starts_with(digest)).then(|| Problem::wrong(OUTDATED, &message))
+
+    let message = format!(
+        "it is not of this sampan's version: after an upgrade, repeat {}",
+        part.command
+    );
+    (!hex_digest(part.component).starts_with(part.digest)).then(|| Problem::wrong(OUTDATED, &message))
+}
+
+/// An installed part.
+struct Part<'a> {
+    /// The digest in the cluster, or its beginning.
+    digest: &'a str,
+    /// The part as this build has it.
+    component: &'static [u8],
+    /// The command that installs it.
+    command: &'static str,
+}
+
+fn controller(plugin: Plugin<'_>) -> Option<Part<'_>> {
+    let (component, command) = match plugin.metadata().name() {
+        _ if plugin.spec().mode() != "Active" => return None,
+        "federation" => (FEDERATION_CONTROLLER, JOIN),
+        backup_model::PLUGIN => (BACKUP_CONTROLLER, BACK_UP),
+        _ => return None,
+    };
+
+    let digest = plugin.spec().digest().trim_start_matches("sha256:");
+    Some(Part {
+        digest,
+        component,
+        command,
+    })
+}
+
+fn image(template: PodTemplateSpec<'_>) -> Option<Part<'_>> {
+    // The tag is the beginning of the component's digest.
+    let (repository, digest) = template.spec().containers().first()?.image().split_once(':')?;
+    let mut images = [(SHIPPER_IMAGE, SHIP), (WORKER_IMAGE, JOIN)].into_iter();
+    let ((_, component), command) = images.find(|((name, _), _)| *name == repository)?;
+    Some(Part {
+        digest,
+        component,
+        command,
+    })
 }
 
 fn hex_digest(component: &[u8]) -> String {

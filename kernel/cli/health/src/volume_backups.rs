@@ -1,40 +1,50 @@
 //! The problems of the backups and restores of volumes, and the losses that need a restore.
 use super::Problem;
-use sampan_api::storage::{NO_DATA, NODE_LABEL};
-use sampan_manifests::doc::{Doc, condition, text};
+use sampan_api::{
+    json::FieldValue,
+    storage::{NO_DATA, NODE_LABEL},
+    views::PersistentVolume,
+};
+use sampan_manifests::doc::AnyObject;
 use serde_json::Value;
 
 /// Returns the failure that the controller reports for a BackupSchedule, a BackupRepository or a VolumeRestore.
-pub fn failure(object: &Value) -> Option<Problem> {
-    let ready = condition(object, "Ready");
-    match text(object, "/kind") {
-        _ if object["apiVersion"] != backup_model::API_VERSION => None,
-        "BackupSchedule" | "BackupRepository" if ready["status"] == "False" => Some(Problem::of_condition(ready)),
-        "VolumeRestore" if text(object, "/status/phase") == "Failed" => {
-            Some(Problem::wrong("RestoreFailed", text(object, "/status/message")))
+pub fn failure(object: AnyObject<'_>) -> Option<Problem> {
+    if object.api_version() != backup_model::API_VERSION {
+        return None;
+    }
+
+    let ready = object.condition("Ready");
+    let status = object.status();
+    match object.kind() {
+        "BackupSchedule" | "BackupRepository" if ready.status() == "False" => Some(Problem::of_condition(ready)),
+        "VolumeRestore" if status["phase"] == "Failed" => {
+            Some(Problem::wrong("RestoreFailed", status["message"].text()))
         }
         _ => None,
     }
 }
 
 /// Returns the problem that a BackupSchedule has from the time in its `since`. That needs no controller, which may be the cause.
-pub fn overdue(object: &Value) -> Option<Problem> {
-    if object["apiVersion"] != backup_model::API_VERSION || object["kind"] != "BackupSchedule" {
+pub fn overdue(object: AnyObject<'_>) -> Option<Problem> {
+    if object.api_version() != backup_model::API_VERSION || object.kind() != "BackupSchedule" {
         return None;
     }
-    let (namespace, name) = (text(object, "/metadata/namespace"), text(object, "/metadata/name"));
-    let (message, since) = match &object["status"]["overdue"] {
-        _ if object["status"].is_null() => (
+
+    let namespace = object.metadata().namespace();
+    let name = object.metadata().name();
+    let (message, since) = match &object.status()["overdue"] {
+        _ if object.status().is_null() => (
             format!("no controller has taken up the schedule: run `sampan volume backup now {name} -n {namespace}`"),
-            text(object, "/metadata/creationTimestamp"),
+            object.created(),
         ),
         Value::Null => return None,
         overdue => (
             format!(
                 "the claim {} lacks a backup that is due: see `sampan get volumebackups -n {namespace}` and `sampan plugin describe volume-backup`",
-                text(overdue, "/claimName")
+                overdue["claimName"].text()
             ),
-            text(overdue, "/time"),
+            overdue["time"].text(),
         ),
     };
     Some(Problem::new(super::Level::Wrong, "BackupOverdue", &message, since))
@@ -49,16 +59,18 @@ pub struct NodeVolume {
 }
 
 impl NodeVolume {
-    pub fn of(volume: &Doc) -> Option<Self> {
-        let is_on_node = volume.text("/status/phase") == "Bound" && volume.at("/status/data/remote") != true;
-        let node = volume.at("/metadata/labels")[NODE_LABEL]
-            .as_str()
-            .filter(|_| is_on_node)?;
+    pub fn of(volume: PersistentVolume<'_>) -> Option<Self> {
+        let data = volume.status().data();
+        if volume.status().phase() != "Bound" || data.remote() == Some(true) {
+            return None;
+        }
+
+        let claim = volume.spec().claim_ref();
         Some(NodeVolume {
-            node: node.to_owned(),
-            namespace: volume.text("/spec/claimRef/namespace").to_owned(),
-            claim: volume.text("/spec/claimRef/name").to_owned(),
-            has_lost_data: volume.text("/status/data/error").starts_with(NO_DATA),
+            node: volume.metadata().labels().get(NODE_LABEL)?.to_owned(),
+            namespace: claim.namespace().to_owned(),
+            claim: claim.name().to_owned(),
+            has_lost_data: data.error().starts_with(NO_DATA),
         })
     }
 

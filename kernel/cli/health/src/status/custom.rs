@@ -1,0 +1,51 @@
+//! The problem of a custom object, by the conditions that are usual among operators.
+use crate::{Level, Problem, volume_backups};
+use sampan_api::{json::FieldValue, pod_model::conditions, views::Condition};
+use sampan_kinds::client_rules::of_cni_policy;
+use sampan_manifests::doc::AnyObject;
+
+pub fn of(object: AnyObject<'_>) -> Option<Problem> {
+    let unenforced = of_cni_policy(object.api_version(), object.kind());
+    let certificate = object.condition("sampan.dev/CertificateProblem");
+    let waiting = |condition| Problem::of_condition(condition).at(Level::Waiting);
+
+    unenforced
+        .map(|why| Problem::wrong("NotEnforced", &why))
+        .or_else(|| volume_backups::failure(object))
+        .or_else(|| (certificate.status() == "True").then(|| Problem::of_condition(certificate)))
+        .or_else(|| bad_condition(object).or_else(|| refused_part(object)).map(waiting))
+        .or_else(|| unserved(object))
+}
+
+fn bad_condition(object: AnyObject<'_>) -> Option<Condition<'_>> {
+    let all = |names: &'static [&str]| names.iter().map(|name| object.condition(name));
+    let failure = all(&["Stalled", "Degraded", "Failed"]).find(|found| found.status() == "True");
+    let unmet = all(&["Ready", "Available"]).find(|found| found.is_set() && found.status() != "True");
+    let refusal = all(&["Accepted", "Programmed", "Synced", "Healthy"]).find(|found| found.status() == "False");
+    failure.or(unmet).or(refusal)
+}
+
+/// The Gateway API has the conditions of a route under each of its Gateways, and those of a Gateway also under each listener.
+fn refused_part(object: AnyObject<'_>) -> Option<Condition<'_>> {
+    let status = object.status();
+    let lists = [&status["parents"], &status["ancestors"], &status["listeners"]];
+    let parts = lists.into_iter().flat_map(|list| list.items());
+
+    let mut all = parts.flat_map(conditions::all).map(Condition::new);
+    all.find(|found| ["Accepted", "ResolvedRefs"].contains(&found.type_()) && found.status() == "False")
+}
+
+/// Returns a problem for a Gateway or a route that no controller has taken up.
+fn unserved(object: AnyObject<'_>) -> Option<Problem> {
+    object.api_version().strip_prefix("gateway.networking.k8s.io/")?;
+    let message = match object.kind() {
+        "Gateway" if object.condition("Accepted").status() != "True" => {
+            "no controller has accepted it: check its gatewayClassName"
+        }
+        kind if kind.ends_with("Route") && object.status()["parents"].items().is_empty() => {
+            "no Gateway serves it: check its parentRefs"
+        }
+        _ => return None,
+    };
+    Some(Problem::new(Level::Waiting, "NotServed", message, object.created()))
+}

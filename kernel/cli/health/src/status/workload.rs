@@ -1,0 +1,140 @@
+//! The problems of the objects that make pods.
+use crate::{Level, Problem, UNAVAILABLE};
+use sampan_api::{
+    json::FieldValue,
+    views::{
+        CronJob, DaemonSet, DaemonSetUpdateStrategy, Deployment, Job, ReplicaSet, ReplicaSetSpec, StatefulSet,
+        StatefulSetUpdateStrategy,
+    },
+};
+use sampan_manifests::doc::Doc;
+
+/// The counts in a workload's status.
+struct Progress {
+    ready: i64,
+    /// `None` unless all pods are to get the latest template.
+    updated: Option<i64>,
+    observed_generation: i64,
+}
+
+pub fn of(doc: &Doc) -> Option<Problem> {
+    let progress = progress(doc);
+    Problem::with_status(doc, &["ReplicaFailure"], "True")
+        .or_else(|| Problem::with_status(doc, &["Progressing"], "False"))
+        .or_else(|| too_few(doc, progress.ready, "ready"))
+        .or_else(|| too_few(doc, progress.updated?, "up to date"))
+        .or_else(|| unobserved(doc, progress.observed_generation))
+}
+
+fn progress(doc: &Doc) -> Progress {
+    match doc.built_in_kind() {
+        "DaemonSet" => {
+            let set = DaemonSet::new(&doc.value);
+            let is_rolling = set.spec().update_strategy().type_() != DaemonSetUpdateStrategy::TYPE_ON_DELETE;
+            Progress {
+                ready: set.status().number_ready(),
+                updated: is_rolling.then(|| set.status().updated_number_scheduled()),
+                observed_generation: set.status().observed_generation(),
+            }
+        }
+        "Deployment" => {
+            let deployment = Deployment::new(&doc.value);
+            let status = deployment.status();
+            Progress {
+                ready: status.ready_replicas(),
+                updated: (!deployment.spec().paused()).then(|| status.updated_replicas()),
+                observed_generation: status.observed_generation(),
+            }
+        }
+        "StatefulSet" => {
+            let set = StatefulSet::new(&doc.value);
+            Progress {
+                ready: set.status().ready_replicas(),
+                updated: rolls_all_pods(set).then(|| set.status().updated_replicas()),
+                observed_generation: set.status().observed_generation(),
+            }
+        }
+        // A ReplicationController has the same counts.
+        _ => {
+            let status = ReplicaSet::new(&doc.value).status();
+            Progress {
+                ready: status.ready_replicas(),
+                updated: None,
+                observed_generation: status.observed_generation(),
+            }
+        }
+    }
+}
+
+/// Returns whether a StatefulSet is amid a rollout that is to reach all its pods.
+fn rolls_all_pods(set: StatefulSet<'_>) -> bool {
+    let strategy = set.spec().update_strategy();
+    strategy.type_() != StatefulSetUpdateStrategy::TYPE_ON_DELETE
+        && strategy.rolling_update().partition() == 0
+        && set.status().current_revision() != set.status().update_revision()
+}
+
+/// Returns the number of pods that a workload wants now.
+pub fn wanted_pods(doc: &Doc) -> i64 {
+    match doc.built_in_kind() {
+        "DaemonSet" => DaemonSet::new(&doc.value).status().desired_number_scheduled(),
+        "Job" => wanted_by_job(doc),
+        // All other workloads have their replicas where a ReplicaSet has.
+        _ => {
+            let spec = ReplicaSet::new(&doc.value).spec();
+            if spec.has(ReplicaSetSpec::REPLICAS) {
+                spec.replicas()
+            } else {
+                0
+            }
+        }
+    }
+}
+
+fn wanted_by_job(doc: &Doc) -> i64 {
+    let job = Job::new(&doc.value);
+    let is_true = |name: &&str| doc.object().condition(name).status() == "True";
+    if job.spec().suspend() || ["Complete", "SuccessCriteriaMet", "Failed"].iter().any(is_true) {
+        return 0;
+    }
+
+    let parallelism = job.spec().parallelism().unwrap_or(0);
+    let succeeded = job.status().succeeded();
+    match job.spec().completions() {
+        Some(all) => parallelism.min(all.saturating_sub(succeeded)),
+        None if succeeded > 0 => 0,
+        None => parallelism,
+    }
+}
+
+fn unavailable(message: &str) -> Problem {
+    Problem::new(Level::Waiting, UNAVAILABLE, message, "")
+}
+
+/// Returns a problem if fewer pods are in a state than are wanted.
+fn too_few(doc: &Doc, count: i64, state: &str) -> Option<Problem> {
+    let wanted = wanted_pods(doc);
+    (count < wanted).then(|| unavailable(&format!("{count} of {wanted} pods are {state}")))
+}
+
+/// Returns a problem while the counts in a workload's status are about an earlier spec.
+fn unobserved(doc: &Doc, observed_generation: i64) -> Option<Problem> {
+    let is_behind = observed_generation < doc.metadata().generation();
+    is_behind.then(|| unavailable("its controller has not seen the latest change"))
+}
+
+pub fn job(doc: &Doc) -> Option<Problem> {
+    // `active` also counts pods whose creation was refused.
+    let ready = Job::new(&doc.value).status().ready().unwrap_or(0);
+    Problem::with_status(doc, &["Failed", "FailureTarget"], "True").or_else(|| too_few(doc, ready, "ready"))
+}
+
+pub fn cron_job(doc: &Doc) -> Option<Problem> {
+    let cron = CronJob::new(&doc.value);
+    let skipped = cron.status().last_skipped();
+    let reason = skipped["reason"].text();
+
+    let is_missed = reason == "MissSchedule" && !cron.spec().suspend();
+    let message = "the latest Job was not started in time";
+    is_missed.then(|| Problem::new(Level::Wrong, reason, message, skipped["time"].text()))
+}

@@ -1,0 +1,77 @@
+//! The warnings that may explain the problems of objects.
+use super::{
+    Problem,
+    facts::{Detail, Facts},
+    inventory::{Inventory, RESOLUTIONS, WARNINGS},
+};
+use std::collections::HashMap;
+
+/// Warnings that are never the cause: the objects say whether the first three are still true, and the others break nothing.
+const NO_CAUSES: [&str; 5] = [
+    "FailedScheduling",
+    "ServiceMissing",
+    "FilterMissing",
+    "AnnotationIgnored",
+    "SchedulerLimit",
+];
+
+/// The beginnings of the warnings about probes that restart their container.
+const FATAL_PROBES: [&str; 2] = ["Liveness probe failed", "Startup probe failed"];
+
+/// Warnings by the UID of their object.
+#[derive(Default)]
+pub struct Warnings<'a> {
+    /// Each with its revision.
+    latest: HashMap<&'a str, (u64, &'a Problem)>,
+    fatal_probes: HashMap<&'a str, &'a Problem>,
+}
+
+impl<'a> Warnings<'a> {
+    pub fn new(inventory: &'a Inventory) -> Self {
+        let mut resolutions: HashMap<_, Vec<_>> = HashMap::new();
+        for (uid, revision, message) in inventory.all(RESOLUTIONS).filter_map(event) {
+            resolutions.entry(uid).or_default().push((revision, message));
+        }
+
+        let mut found = Warnings::default();
+        let all = inventory
+            .all(WARNINGS)
+            .filter_map(|facts| event(facts).zip(facts.problem.as_ref()));
+        for ((uid, revision, message), warning) in all {
+            let is_fatal = FATAL_PROBES.iter().any(|words| message.starts_with(words));
+            if is_fatal && found.fatal_probe(uid).is_none_or(|known| known.since < warning.since) {
+                found.fatal_probes.insert(uid, warning);
+            }
+
+            let mut resolved = resolutions.get(uid).into_iter().flatten();
+            let is_resolved = resolved.any(|(at, text)| *at > revision && text.ends_with(message));
+            let is_latest = found.latest.get(uid).is_none_or(|(latest, _)| *latest < revision);
+            if is_latest && !is_resolved && !NO_CAUSES.contains(&warning.reason.as_str()) {
+                found.latest.insert(uid, (revision, warning));
+            }
+        }
+        found
+    }
+
+    /// Returns the latest warning about an object that may be a cause, and is not resolved.
+    pub fn latest(&self, uid: &str) -> Option<&'a Problem> {
+        self.latest.get(uid).map(|(_, warning)| *warning)
+    }
+
+    /// Returns the latest failure of a probe that restarts a container of the pod.
+    pub fn fatal_probe(&self, uid: &str) -> Option<&'a Problem> {
+        self.fatal_probes.get(uid).copied()
+    }
+}
+
+/// Returns the UID that an event is about, its revision and its message.
+fn event(facts: &Facts) -> Option<(&str, u64, &str)> {
+    match &facts.detail {
+        Detail::Event {
+            about_uid,
+            revision,
+            message,
+        } => Some((about_uid, *revision, message)),
+        _ => None,
+    }
+}
