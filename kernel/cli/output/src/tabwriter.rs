@@ -24,6 +24,7 @@ pub fn align(text: &str, padding: usize) -> String {
             start += run.max(1);
         }
     }
+
     let mut out = String::with_capacity(text.len() * 2);
     for (cells, widths) in lines.iter().zip(&widths) {
         let start = out.len();

@@ -1,6 +1,7 @@
 //! Description of a CertificateSigningRequest, with the names that it asks for.
 use super::page::Page;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use sampan_api::views::CertificateSigningRequest;
 use sampan_kinds::certificate_signing_request::state;
 use sampan_manifests::doc::Doc;
 use sampan_printers::age;
@@ -26,15 +27,15 @@ const ATTRIBUTES: [(&str, &str); 9] = [
 ];
 
 pub fn describe(doc: &Doc, page: &mut Page) {
+    let spec = CertificateSigningRequest::new(&doc.value).spec();
     page.field(0, "Name", doc.name());
     page.metadata(doc);
-    page.field(0, "Requesting User", doc.text("/spec/username"));
-    page.field_if(0, "Signer", doc.text("/spec/signerName"));
-    if let Some(seconds) = doc.at("/spec/expirationSeconds").as_i64() {
-        page.field(0, "Requested Duration", age::human(seconds));
-    }
+    page.field(0, "Requesting User", spec.username());
+    page.field_if(0, "Signer", spec.signer_name());
+    page.field_if_some(0, "Requested Duration", spec.expiration_seconds().map(age::human));
     page.field(0, "Status", state(&doc.value));
-    if names(doc.text("/spec/request"), page).is_none() {
+
+    if names(spec.request(), page).is_none() {
         page.field(0, "Subject", "<the request is not in the format PKCS #10>");
     }
 }
@@ -43,6 +44,7 @@ fn names(encoded: &str, page: &mut Page) -> Option<()> {
     let pem = STANDARD.decode(encoded).ok()?;
     let (_, block) = parse_x509_pem(&pem).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&block.contents).ok()?;
+
     page.head(0, "Subject");
     for attribute in request.certification_request_info.subject.iter_attributes() {
         let id = attribute.attr_type().to_id_string();
@@ -50,6 +52,7 @@ fn names(encoded: &str, page: &mut Page) -> Option<()> {
         let name = known.map_or(id.as_str(), |(_, name)| *name);
         page.field(1, name, attribute.as_str().unwrap_or("<not text>").escape_debug());
     }
+
     for extension in request.requested_extensions().into_iter().flatten() {
         if let ParsedExtension::SubjectAlternativeName(alternative) = extension {
             page.head(0, "Subject Alternative Names");

@@ -1,10 +1,11 @@
 //! Descriptions of config maps, secrets and namespaces.
 use super::{Related, limits, page::Page};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use sampan_api::service_account::SECRET_TYPE;
-use sampan_manifests::doc::{Doc, entries, plain};
-use sampan_printers::columns::or_else;
-use serde_json::Value;
+use sampan_api::{
+    service_account::SECRET_TYPE,
+    views::{ConfigMap, Namespace, NamespaceCondition, Secret},
+};
+use sampan_manifests::doc::Doc;
 
 /// Adds name, namespace, labels and annotations.
 pub fn heading(doc: &Doc, page: &mut Page) {
@@ -13,16 +14,16 @@ pub fn heading(doc: &Doc, page: &mut Page) {
 }
 
 pub fn config_map(doc: &Doc, page: &mut Page) {
+    let map = ConfigMap::new(&doc.value);
     heading(doc, page);
+
     page.line(0, "\nData\n====");
-    for (key, value) in entries(&doc.value, "/data") {
-        page.line(
-            0,
-            format_args!("{key}:\n----\n{}\n", plain(value).replace('\t', "    ")),
-        );
+    for (key, value) in map.data().iter() {
+        page.line(0, format_args!("{key}:\n----\n{}\n", value.replace('\t', "    ")));
     }
+
     page.line(0, "\nBinaryData\n====");
-    for (key, value) in entries(&doc.value, "/binaryData") {
+    for (key, value) in map.binary_data().iter() {
         page.line(0, format_args!("{key}: {} bytes", decoded(value).len()));
     }
     page.line(0, "");
@@ -30,13 +31,12 @@ pub fn config_map(doc: &Doc, page: &mut Page) {
 
 /// Shows the keys and sizes of a secret, and no value except the token of a ServiceAccount, which kubectl shows too.
 pub fn secret(doc: &Doc, page: &mut Page) {
+    let secret = Secret::new(&doc.value);
     heading(doc, page);
-    page.line(
-        0,
-        format_args!("\nType:  {}\n\nData\n====", or_else(doc.text("/type"), "Opaque")),
-    );
-    for (key, value) in entries(&doc.value, "/data") {
-        if key == "token" && doc.text("/type") == SECRET_TYPE {
+
+    page.line(0, format_args!("\nType:  {}\n\nData\n====", secret.type_()));
+    for (key, value) in secret.data().iter() {
+        if key == "token" && secret.type_() == SECRET_TYPE {
             page.field(0, key, String::from_utf8_lossy(&decoded(value)));
         } else {
             page.field(0, key, format_args!("{} bytes", decoded(value).len()));
@@ -44,22 +44,18 @@ pub fn secret(doc: &Doc, page: &mut Page) {
     }
 }
 
-fn decoded(value: &Value) -> Vec<u8> {
-    STANDARD
-        .decode(value.as_str().unwrap_or_default().trim())
-        .unwrap_or_default()
+fn decoded(value: &str) -> Vec<u8> {
+    STANDARD.decode(value.trim()).unwrap_or_default()
 }
 
 pub fn namespace(doc: &Doc, related: &Related, page: &mut Page) {
-    heading(doc, page);
-    let phase = match doc.at("/metadata/deletionTimestamp") {
-        Value::Null => doc.text("/status/phase"),
-        _ => "Terminating",
+    let phase = match doc.metadata().deletion_timestamp() {
+        None => Namespace::new(&doc.value).status().phase(),
+        Some(_) => "Terminating",
     };
-    page.field(0, "Status", or_else(phase, "Active"));
-    page.conditions(
-        &doc.value,
-        &["Type", "Status", "LastTransitionTime", "Reason", "Message"],
-    );
+
+    heading(doc, page);
+    page.field(0, "Status", phase);
+    page.conditions(doc, &[NamespaceCondition::LAST_TRANSITION_TIME.name]);
     limits::of_namespace(related, page);
 }

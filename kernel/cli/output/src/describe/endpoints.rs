@@ -1,58 +1,62 @@
 //! Descriptions of Endpoints and EndpointSlices.
-use super::{configuration::heading, page::Page};
-use sampan_manifests::doc::{Doc, at, list, plain, text, texts};
-use sampan_printers::columns::{or_else, or_none};
-use serde_json::Value;
+use super::{
+    configuration::heading,
+    page::{Page, or_unset},
+};
+use sampan_api::views::{EndpointPort, EndpointSlice, Endpoints, List};
+use sampan_manifests::doc::Doc;
+use sampan_printers::columns::or_none;
 
-fn or_unset(value: &Value, pointer: &str) -> String {
-    or_else(&plain(at(value, pointer)), "<unset>")
-}
-
-fn ports(level: usize, of: &Value, page: &mut Page) {
-    let ports = list(of, "/ports");
-    page.head_of(level, "Ports", ports);
+fn ports<'a>(level: usize, ports: List<'a, EndpointPort<'a>>, page: &mut Page) {
+    let row = |port: EndpointPort<'_>| {
+        vec![
+            or_unset(Some(port.name())),
+            or_unset(port.port()),
+            port.protocol().to_owned(),
+        ]
+    };
+    page.head_of(level, "Ports", ports.as_slice());
     if !ports.is_empty() {
-        let row = |port: &Value| {
-            ["/name", "/port", "/protocol"]
-                .map(|field| or_unset(port, field))
-                .to_vec()
-        };
         page.table(level + 1, &["Name", "Port", "Protocol"], ports.iter().map(row));
     }
 }
 
 pub fn endpoints(doc: &Doc, page: &mut Page) {
     heading(doc, page);
+
     page.head(0, "Subsets");
-    for subset in list(&doc.value, "/subsets") {
-        for (name, pointer) in [("Addresses", "/addresses"), ("NotReadyAddresses", "/notReadyAddresses")] {
-            let addresses = Vec::from_iter(list(subset, pointer).iter().map(|address| text(address, "/ip")));
+    for subset in Endpoints::new(&doc.value).subsets() {
+        for (name, addresses) in [
+            ("Addresses", subset.addresses()),
+            ("NotReadyAddresses", subset.not_ready_addresses()),
+        ] {
+            let addresses = Vec::from_iter(addresses.iter().map(|address| address.ip()));
             page.field(1, name, or_none(&addresses.join(",")));
         }
-        ports(1, subset, page);
+        // The ports of a subset have the fields of those of a slice.
+        ports(1, List::new(subset.ports().json()), page);
         page.line(0, "");
     }
 }
 
 pub fn slice(doc: &Doc, page: &mut Page) {
+    let slice = EndpointSlice::new(&doc.value);
     heading(doc, page);
-    page.field(0, "AddressType", doc.text("/addressType"));
-    ports(0, &doc.value, page);
-    let endpoints = list(&doc.value, "/endpoints");
-    page.head_of(0, "Endpoints", endpoints);
-    for endpoint in endpoints {
-        page.field(1, "- Addresses", texts(endpoint, "/addresses"));
+    page.field(0, "AddressType", slice.address_type());
+    ports(0, slice.ports(), page);
+
+    page.head_of(0, "Endpoints", slice.endpoints().as_slice());
+    for endpoint in slice.endpoints() {
+        page.field(1, "- Addresses", endpoint.addresses().join(","));
         page.head(2, "Conditions");
-        page.field(3, "Ready", or_unset(endpoint, "/conditions/ready"));
-        page.field(2, "Hostname", or_unset(endpoint, "/hostname"));
-        if let Some(target) = endpoint.get("targetRef") {
-            page.field(
-                2,
-                "TargetRef",
-                format_args!("{}/{}", text(target, "/kind"), text(target, "/name")),
-            );
+        page.field(3, "Ready", or_unset(endpoint.conditions().ready()));
+        page.field(2, "Hostname", or_unset(endpoint.hostname()));
+
+        let target = endpoint.target_ref();
+        if target.is_set() {
+            page.field(2, "TargetRef", format_args!("{}/{}", target.kind(), target.name()));
         }
-        page.field(2, "NodeName", or_unset(endpoint, "/nodeName"));
-        page.field(2, "Zone", or_unset(endpoint, "/zone"));
+        page.field(2, "NodeName", or_unset(endpoint.node_name()));
+        page.field(2, "Zone", or_unset(endpoint.zone()));
     }
 }

@@ -1,10 +1,17 @@
 //! Description of the kinds without a format of their own: every field, with its name in words.
 use super::{configuration::heading, page::Page};
-use sampan_manifests::doc::{Doc, entries, plain};
+use sampan_api::{json::FieldValue, views::ObjectMeta};
+use sampan_manifests::doc::{AnyObject, Doc, plain};
 use serde_json::Value;
 
 /// The fields of the metadata that are in the heading, or longer than the object.
-const LEFT_OUT: [&str; 5] = ["name", "namespace", "labels", "annotations", "managedFields"];
+const LEFT_OUT: [&str; 5] = [
+    ObjectMeta::NAME.name,
+    ObjectMeta::NAMESPACE.name,
+    ObjectMeta::LABELS.name,
+    ObjectMeta::ANNOTATIONS.name,
+    ObjectMeta::MANAGED_FIELDS.name,
+];
 
 pub fn describe(doc: &Doc, page: &mut Page) {
     heading(doc, page);
@@ -13,10 +20,10 @@ pub fn describe(doc: &Doc, page: &mut Page) {
 
 /// Adds all fields except those of the heading.
 pub fn fields(doc: &Doc, page: &mut Page) {
-    for (name, value) in entries(&doc.value, "") {
-        if name == "metadata" {
+    for (name, value) in doc.value.entries() {
+        if name == AnyObject::METADATA {
             page.head(0, "Metadata");
-            for (name, value) in entries(value, "").filter(|(name, _)| !LEFT_OUT.contains(&name.as_str())) {
+            for (name, value) in value.entries().filter(|(name, _)| !LEFT_OUT.contains(&name.as_str())) {
                 field(1, name, value, page);
             }
         } else {

@@ -1,7 +1,7 @@
 //! Descriptions of LimitRanges and ResourceQuotas.
 use super::{Related, page::Page};
-use sampan_manifests::doc::{Doc, entries, list, plain, text, texts};
-use sampan_printers::columns::or_else;
+use sampan_api::views::{LimitRange, ResourceQuota, ResourceQuotaSpec};
+use sampan_manifests::doc::{Doc, plain};
 use std::collections::BTreeSet;
 
 /// Adds the quotas and limits of a namespace.
@@ -25,18 +25,25 @@ pub fn of_namespace(related: &Related, page: &mut Page) {
 }
 
 pub fn limit_range(level: usize, doc: &Doc, page: &mut Page) {
-    const FIELDS: [&str; 5] = ["min", "max", "defaultRequest", "default", "maxLimitRequestRatio"];
     page.field(level, "Name", doc.name());
     page.field(level, "Namespace", doc.namespace());
+
     let mut rows = Vec::new();
-    for item in list(&doc.value, "/spec/limits") {
-        let amounts = FIELDS.iter().flat_map(|field| entries(&item[*field], ""));
-        for name in BTreeSet::from_iter(amounts.map(|(name, _)| name)) {
-            let mut row = vec![plain(&item["type"]), name.clone()];
-            row.extend(FIELDS.map(|field| or_else(&plain(&item[field][name]), "-")));
+    for item in LimitRange::new(&doc.value).spec().limits() {
+        let columns = [
+            item.min(),
+            item.max(),
+            item.default_request(),
+            item.default(),
+            item.max_limit_request_ratio(),
+        ];
+        for name in BTreeSet::from_iter(columns.iter().flat_map(|amounts| amounts.keys())) {
+            let mut row = vec![item.type_().to_owned(), name.to_owned()];
+            row.extend(columns.map(|amounts| amounts.get(name).map_or("-".to_owned(), plain)));
             rows.push(row);
         }
     }
+
     let headers = [
         "Type",
         "Resource",
@@ -50,29 +57,38 @@ pub fn limit_range(level: usize, doc: &Doc, page: &mut Page) {
 }
 
 pub fn quota(level: usize, doc: &Doc, page: &mut Page) {
+    let quota = ResourceQuota::new(&doc.value);
     page.field(level, "Name", doc.name());
     page.field(level, "Namespace", doc.namespace());
-    page.field_if(level, "Scopes", &texts(&doc.value, "/spec/scopes"));
-    for scope in list(&doc.value, "/spec/scopes") {
-        let pods = match scope.as_str() {
-            Some("Terminating") => "with activeDeadlineSeconds",
-            Some("NotTerminating") => "without activeDeadlineSeconds",
-            Some("BestEffort") => "of the QoS class BestEffort",
-            Some("NotBestEffort") => "of the QoS classes Burstable and Guaranteed",
+    scopes(level, quota.spec(), page);
+
+    let rows = quota.status().hard().iter().map(|(name, hard)| {
+        let used = quota.status().used().get(name).map_or("0".to_owned(), plain);
+        vec![name.to_owned(), used, plain(hard)]
+    });
+    page.table(level, &["Resource", "Used", "Hard"], rows);
+}
+
+fn scopes(level: usize, spec: ResourceQuotaSpec<'_>, page: &mut Page) {
+    page.field_if(level, "Scopes", &spec.scopes().join(","));
+    for scope in spec.scopes() {
+        let pods = match scope {
+            ResourceQuotaSpec::SCOPES_TERMINATING => "with activeDeadlineSeconds",
+            ResourceQuotaSpec::SCOPES_NOT_TERMINATING => "without activeDeadlineSeconds",
+            ResourceQuotaSpec::SCOPES_BEST_EFFORT => "of the QoS class BestEffort",
+            ResourceQuotaSpec::SCOPES_NOT_BEST_EFFORT => "of the QoS classes Burstable and Guaranteed",
             _ => continue,
         };
         page.line(level, format_args!(" * Counts the pods {pods}."));
     }
-    for scope in list(&doc.value, "/spec/scopeSelector/matchExpressions") {
-        let (name, operator) = (text(scope, "/scopeName"), text(scope, "/operator"));
-        page.field(
-            level,
-            "Scope",
-            format_args!("{name} {operator} {}", texts(scope, "/values")),
+
+    for scope in spec.scope_selector().match_expressions() {
+        let rule = format!(
+            "{} {} {}",
+            scope.scope_name(),
+            scope.operator(),
+            scope.values().join(",")
         );
+        page.field(level, "Scope", rule);
     }
-    let used = doc.at("/status/used");
-    let rows = entries(&doc.value, "/status/hard")
-        .map(|(name, hard)| vec![name.clone(), or_else(&plain(&used[name]), "0"), plain(hard)]);
-    page.table(level, &["Resource", "Used", "Hard"], rows);
 }

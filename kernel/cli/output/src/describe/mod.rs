@@ -4,10 +4,12 @@ mod autoscaling;
 mod certificate;
 mod configuration;
 mod endpoints;
+mod environment;
 mod events;
 mod generic;
 mod limits;
 mod network;
+mod network_policy;
 mod node;
 mod page;
 mod plugin;
@@ -21,7 +23,7 @@ mod workload;
 pub use access::{RULE_HEADERS, bracketed, rule_rows};
 
 use page::Page;
-use sampan_api::rpc::PluginFigures;
+use sampan_api::{rpc::PluginFigures, views::ReplicaSet};
 use sampan_manifests::doc::Doc;
 use sampan_printers::Moment;
 
@@ -70,7 +72,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "IngressClass" => network::ingress_class(doc, &mut page),
         "ServiceCIDR" => network::service_cidr(doc, &mut page),
         "IPAddress" => network::ip_address(doc, &mut page),
-        "NetworkPolicy" => network::policy(doc, &mut page),
+        "NetworkPolicy" => network_policy::describe(doc, &mut page),
         "ConfigMap" => configuration::config_map(doc, &mut page),
         "Secret" => configuration::secret(doc, &mut page),
         "Namespace" => configuration::namespace(doc, related, &mut page),
@@ -91,6 +93,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
         "Plugin" => plugin::describe(doc, related, &mut page),
         _ => generic::describe(doc, &mut page),
     }
+
     page.field_if(0, "Not authorized to read", &related.forbidden.join(", "));
     if let Some(events) = &related.events
         && !matches!(doc.built_in_kind(), "Event" | "Secret")
@@ -103,7 +106,7 @@ pub fn describe(doc: &Doc, related: &Related, now: Moment) -> String {
 /// Formats the pod template of an object, for `rollout history`.
 pub fn template(doc: &Doc) -> String {
     let mut page = Page::default();
-    template::describe(doc.at("/spec/template"), &mut page);
+    template::describe(ReplicaSet::new(&doc.value).spec().template(), &mut page);
     page.to_text()
 }
 

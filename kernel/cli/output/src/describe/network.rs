@@ -1,268 +1,231 @@
-//! Descriptions of Services and Ingresses with their endpoints, of their classes and addresses, and of network policies.
+//! Descriptions of Services and Ingresses with their endpoints, and of their classes and addresses.
 use super::{Related, configuration::heading, page::Page};
-use sampan_manifests::doc::{Doc, at, list, number, plain, text, texts};
-use sampan_printers::columns::{first, or_else, or_none, selector};
-use serde_json::Value;
+use sampan_api::{
+    pod_model::well_known,
+    views::{
+        Condition, EndpointSlice, IPAddress, Ingress, IngressBackend, IngressClass, IngressSpec, Service, ServiceCIDR,
+        ServicePort, ServiceSpec, TypedObjectReference,
+    },
+};
+use sampan_manifests::doc::Doc;
+use sampan_printers::columns::{first, joined, or_else, or_none};
 
 pub fn service(doc: &Doc, related: &Related, page: &mut Page) {
+    let service = Service::new(&doc.value);
+    let spec = service.spec();
     heading(doc, page);
-    page.field(
-        0,
-        "Selector",
-        sampan_printers::columns::joined(doc.at("/spec/selector")),
-    );
-    page.field(0, "Type", or_else(doc.text("/spec/type"), "ClusterIP"));
-    page.field_if(0, "IP Family Policy", doc.text("/spec/ipFamilyPolicy"));
-    page.field_if(0, "IP Families", &texts(&doc.value, "/spec/ipFamilies"));
-    page.field(0, "IP", or_none(doc.text("/spec/clusterIP")));
-    page.field_if(0, "IPs", &texts(&doc.value, "/spec/clusterIPs"));
-    page.field_if(0, "External IPs", &texts(&doc.value, "/spec/externalIPs"));
-    page.field_if(0, "Desired LoadBalancer IP", doc.text("/spec/loadBalancerIP"));
-    page.field_if(0, "External Name", doc.text("/spec/externalName"));
-    page.field_if(0, "LoadBalancer Ingress", &balanced(doc));
-    for port in list(&doc.value, "/spec/ports") {
-        service_port(port, doc, &related.slices, page);
+    page.field(0, "Selector", joined(spec.selector().json()));
+    page.field(0, "Type", spec.type_());
+
+    page.field_if(0, "IP Family Policy", spec.ip_family_policy().unwrap_or_default());
+    page.field_if(0, "IP Families", &spec.ip_families().join(","));
+    page.field(0, "IP", or_none(spec.cluster_ip()));
+    page.field_if(0, "IPs", &spec.cluster_ips().join(","));
+    page.field_if(0, "External IPs", &spec.external_ips().join(","));
+    page.field_if(0, "Desired LoadBalancer IP", spec.load_balancer_ip());
+    page.field_if(0, "External Name", spec.external_name());
+    page.field_if(0, "LoadBalancer Ingress", &balancer_addresses(service));
+
+    for port in spec.ports() {
+        service_port(port, service, &related.slices, page);
     }
-    page.field(
+
+    page.field(0, "Session Affinity", spec.session_affinity());
+    page.field_if(0, "External Traffic Policy", spec.external_traffic_policy());
+    page.field_if(
         0,
-        "Session Affinity",
-        or_else(doc.text("/spec/sessionAffinity"), "None"),
+        "Internal Traffic Policy",
+        spec.internal_traffic_policy().unwrap_or_default(),
     );
-    page.field_if(0, "External Traffic Policy", doc.text("/spec/externalTrafficPolicy"));
-    page.field_if(0, "Internal Traffic Policy", doc.text("/spec/internalTrafficPolicy"));
-    if let Some(port) = doc.at("/spec/healthCheckNodePort").as_u64() {
-        page.field(0, "HealthCheck NodePort", port);
+    if spec.has(ServiceSpec::HEALTH_CHECK_NODE_PORT) {
+        page.field(0, "HealthCheck NodePort", spec.health_check_node_port());
     }
-    page.field_if(0, "Traffic Distribution", doc.text("/spec/trafficDistribution"));
+    page.field_if(
+        0,
+        "Traffic Distribution",
+        spec.traffic_distribution().unwrap_or_default(),
+    );
     page.field_if(
         0,
         "LoadBalancer Source Ranges",
-        &texts(&doc.value, "/spec/loadBalancerSourceRanges"),
+        &spec.load_balancer_source_ranges().join(","),
     );
 }
 
-fn service_port(port: &Value, service: &Doc, slices: &[Doc], page: &mut Page) {
-    let protocol = or_else(text(port, "/protocol"), "TCP");
-    let name = or_else(text(port, "/name"), "<unset>");
-    page.field(0, "Port", format_args!("{name}\t{}/{protocol}", number(port, "/port")));
-    let target = or_else(&plain(at(port, "/targetPort")), &number(port, "/port").to_string());
+fn service_port(port: ServicePort<'_>, service: Service<'_>, slices: &[Doc], page: &mut Page) {
+    let protocol = port.protocol();
+    let name = or_else(port.name(), "<unset>");
+    let target = port.target_port().map(|target| target.to_string());
+    let target = or_else(&target.unwrap_or_default(), &port.port().to_string());
+
+    page.field(0, "Port", format_args!("{name}\t{}/{protocol}", port.port()));
     page.field(0, "TargetPort", format_args!("{target}/{protocol}"));
-    page.field_if(0, "AppProtocol", text(port, "/appProtocol"));
-    if number(port, "/nodePort") != 0 {
-        page.field(
-            0,
-            "NodePort",
-            format_args!("{name}\t{}/{protocol}", number(port, "/nodePort")),
-        );
+    page.field_if(0, "AppProtocol", port.app_protocol().unwrap_or_default());
+    if port.node_port() != 0 {
+        page.field(0, "NodePort", format_args!("{name}\t{}/{protocol}", port.node_port()));
     }
-    page.field(0, "Endpoints", endpoints(service, slices, text(port, "/name")));
+    page.field(0, "Endpoints", endpoints(service, slices, port.name()));
 }
 
 /// Returns the first ready endpoints of a Service's port, those of the Service's primary IP family first.
-fn endpoints(service: &Doc, slices: &[Doc], port: &str) -> String {
-    let of = |slice: &&Doc| slice.text("/metadata/labels/kubernetes.io~1service-name") == service.name();
-    let mut slices: Vec<&Doc> = slices.iter().filter(of).collect();
-    let family = or_else(service.text("/spec/ipFamilies/0"), "IPv4");
-    slices.sort_by_key(|slice| slice.text("/addressType") != family);
-    let found = slices.into_iter().flat_map(|slice| {
-        let ports = list(&slice.value, "/ports").iter();
-        let numbers = ports.filter(move |one| text(one, "/name") == port);
-        let numbers: Vec<i64> = numbers.map(|one| number(one, "/port")).collect();
-        let ready = list(&slice.value, "/endpoints").iter();
-        let ready = ready.filter(|endpoint| at(endpoint, "/conditions/ready") != &Value::Bool(false));
-        let v6 = slice.text("/addressType") == "IPv6";
-        ready.flat_map(move |endpoint| {
-            let addresses: Vec<String> = list(endpoint, "/addresses").iter().map(plain).collect();
-            let all = numbers.iter().flat_map(|number| {
-                addresses.iter().map(move |address| {
-                    if v6 {
-                        format!("[{address}]:{number}")
-                    } else {
-                        format!("{address}:{number}")
-                    }
-                })
-            });
-            all.collect::<Vec<_>>()
-        })
-    });
+fn endpoints(service: Service<'_>, slices: &[Doc], port: &str) -> String {
+    let name = service.metadata().name();
+    let mut slices = Vec::from_iter(slices.iter().map(|slice| EndpointSlice::new(&slice.value)));
+    slices.retain(|slice| slice.metadata().labels().get(well_known::SERVICE_NAME) == Some(name));
+
+    let family = service
+        .spec()
+        .ip_families()
+        .first()
+        .unwrap_or(ServiceSpec::IP_FAMILIES_IPV4);
+    slices.sort_by_key(|slice| slice.address_type() != family);
+
+    let found = slices.into_iter().flat_map(|slice| ready_endpoints(slice, port));
     or_none(&first(found, ""))
 }
 
-fn balanced(doc: &Doc) -> String {
-    let points = list(&doc.value, "/status/loadBalancer/ingress").iter();
-    let points = points.map(|point| match text(point, "/ipMode") {
-        "" => or_else(text(point, "/ip"), text(point, "/hostname")),
-        mode => format!("{} ({mode})", text(point, "/ip")),
+/// Returns the addresses of a slice's ready endpoints, with the number of the port that has this name.
+fn ready_endpoints(slice: EndpointSlice<'_>, port: &str) -> Vec<String> {
+    let show = |address: &str, number: i64| match slice.address_type() {
+        EndpointSlice::ADDRESS_TYPE_IPV6 => format!("[{address}]:{number}"),
+        _ => format!("{address}:{number}"),
+    };
+    let ports = slice.ports().iter().filter(|one| one.name() == port);
+    let numbers = Vec::from_iter(ports.map(|one| one.port().unwrap_or(0)));
+
+    let mut found = Vec::new();
+    for endpoint in slice
+        .endpoints()
+        .iter()
+        .filter(|one| one.conditions().ready() != Some(false))
+    {
+        for &number in &numbers {
+            found.extend(endpoint.addresses().iter().map(|address| show(address, number)));
+        }
+    }
+    found
+}
+
+fn balancer_addresses(service: Service<'_>) -> String {
+    let points = service.status().load_balancer().ingress().iter();
+    let points = points.map(|point| match point.ip_mode() {
+        None | Some("") => or_else(point.ip(), point.hostname()),
+        Some(mode) => format!("{} ({mode})", point.ip()),
     });
-    points.collect::<Vec<_>>().join(", ")
+    Vec::from_iter(points).join(", ")
 }
 
 pub fn ingress(doc: &Doc, related: &Related, page: &mut Page) {
+    let ingress = Ingress::new(&doc.value);
+    let spec = ingress.spec();
     heading(doc, page);
-    page.field(0, "Address", balanced(doc));
-    page.field(0, "Ingress Class", or_none(doc.text("/spec/ingressClassName")));
-    let default = match doc.at("/spec/defaultBackend") {
-        Value::Null => "<default>".to_owned(),
-        default => backend(default, related),
+
+    let points = ingress.status().load_balancer().ingress().iter();
+    let addresses = Vec::from_iter(points.map(|point| or_else(point.ip(), point.hostname())));
+    page.field(0, "Address", addresses.join(", "));
+    page.field(
+        0,
+        "Ingress Class",
+        or_none(spec.ingress_class_name().unwrap_or_default()),
+    );
+
+    let default = if spec.default_backend().is_set() {
+        backend(spec.default_backend(), related)
+    } else {
+        "<default>".to_owned()
     };
     page.field(0, "Default backend", &default);
-    let shown = list(&doc.value, "/spec/tls");
-    if !shown.is_empty() {
+
+    tls(spec, page);
+    rules(spec, default, related, page);
+}
+
+fn tls(spec: IngressSpec<'_>, page: &mut Page) {
+    if !spec.tls().is_empty() {
         page.head(0, "TLS");
-        for one in shown {
-            let hosts = or_else(&texts(one, "/hosts"), "*");
-            match text(one, "/secretName") {
-                "" => page.line(1, format_args!("SNI routes {hosts}")),
-                secret => page.line(1, format_args!("{secret} terminates {hosts}")),
-            }
+    }
+    for one in spec.tls() {
+        let hosts = or_else(&one.hosts().join(","), "*");
+        match one.secret_name() {
+            "" => page.line(1, format_args!("SNI routes {hosts}")),
+            secret => page.line(1, format_args!("{secret} terminates {hosts}")),
         }
     }
-    page.head(0, "Rules");
-    let rows = list(&doc.value, "/spec/rules").iter().flat_map(|rule| {
-        let host = vec![or_else(text(rule, "/host"), "*"), String::new(), String::new()];
-        let paths = list(rule, "/http/paths").iter().map(|path| {
-            let to = backend(at(path, "/backend"), related);
-            vec![String::new(), or_else(text(path, "/path"), "/"), to]
-        });
-        std::iter::once(host).chain(paths).collect::<Vec<_>>()
-    });
-    let mut rows = Vec::from_iter(rows);
-    if list(&doc.value, "/spec/rules")
-        .iter()
-        .all(|rule| rule["http"].is_null())
-    {
+}
+
+/// Adds the table of an Ingress' rules. Without any paths, it shows the default backend.
+fn rules(spec: IngressSpec<'_>, default: String, related: &Related, page: &mut Page) {
+    let mut rows = Vec::new();
+    for rule in spec.rules() {
+        rows.push(vec![or_else(rule.host(), "*"), String::new(), String::new()]);
+        for path in rule.http().paths() {
+            rows.push(vec![
+                String::new(),
+                or_else(path.path(), "/"),
+                backend(path.backend(), related),
+            ]);
+        }
+    }
+    if !spec.rules().iter().any(|rule| rule.http().is_set()) {
         rows.push(vec!["*".to_owned(), "*".to_owned(), default]);
     }
+
+    page.head(0, "Rules");
     page.table(1, &["Host", "Path", "Backends"], rows);
 }
 
-pub fn ingress_class(doc: &Doc, page: &mut Page) {
-    heading(doc, page);
-    page.field(0, "Controller", doc.text("/spec/controller"));
-    page.reference(0, "Parameters", doc.at("/spec/parameters"));
-}
-
-pub fn service_cidr(doc: &Doc, page: &mut Page) {
-    heading(doc, page);
-    page.field(0, "CIDRs", texts(&doc.value, "/spec/cidrs"));
-    page.conditions(
-        &doc.value,
-        &["Type", "Status", "LastTransitionTime", "Reason", "Message"],
-    );
-}
-
-pub fn ip_address(doc: &Doc, page: &mut Page) {
-    heading(doc, page);
-    page.head(0, "Parent Reference");
-    for name in ["Group", "Resource", "Namespace", "Name"] {
-        page.field(1, name, plain(&doc.at("/spec/parentRef")[name.to_lowercase()]));
-    }
-}
-
 /// Formats a backend with its endpoints: `web:http (10.42.0.5:8080,10.42.1.6:8080)`, or with the error.
-fn backend(backend: &Value, related: &Related) -> String {
-    if let Some(resource) = backend.get("resource") {
-        let [group, kind, name] = ["/apiGroup", "/kind", "/name"].map(|field| or_none(text(resource, field)));
-        return format!("APIGroup: {group}, Kind: {kind}, Name: {name}");
+fn backend(backend: IngressBackend<'_>, related: &Related) -> String {
+    let resource = backend.resource();
+    if resource.is_set() {
+        let group = or_none(resource.api_group().unwrap_or_default());
+        return format!(
+            "APIGroup: {group}, Kind: {}, Name: {}",
+            or_none(resource.kind()),
+            or_none(resource.name())
+        );
     }
-    let name = text(backend, "/service/name");
-    let wanted = at(backend, "/service/port");
-    let port = or_else(text(wanted, "/name"), &plain(at(wanted, "/number")));
+
+    let name = backend.service().name();
+    let wanted = backend.service().port();
+    let port = or_else(wanted.name(), &wanted.number().to_string());
+    let is_wanted = |one: &ServicePort<'_>| match wanted.name() {
+        "" => one.port() == wanted.number(),
+        name => one.name() == name,
+    };
+
     let service = related.services.iter().find(|service| service.name() == name);
-    let behind = match service {
+    let behind = match service.map(|service| Service::new(&service.value)) {
         None if related.forbidden.contains(&"services") => "<unknown>".to_owned(),
         None => format!("<error: services \"{name}\" not found>"),
-        Some(service) => {
-            let is_it = |one: &&Value| match text(wanted, "/name") {
-                "" => at(one, "/port") == at(wanted, "/number"),
-                name => text(one, "/name") == name,
-            };
-            match list(&service.value, "/spec/ports").iter().find(is_it) {
-                None => format!("<error: services \"{name}\" has no port \"{port}\">"),
-                Some(found) => endpoints(service, &related.slices, text(found, "/name")),
-            }
-        }
+        Some(service) => match service.spec().ports().iter().find(is_wanted) {
+            None => format!("<error: services \"{name}\" has no port \"{port}\">"),
+            Some(found) => endpoints(service, &related.slices, found.name()),
+        },
     };
     format!("{name}:{port} ({behind})")
 }
 
-pub fn policy(doc: &Doc, page: &mut Page) {
-    page.name(doc);
-    let created = doc.text("/metadata/creationTimestamp");
-    page.field(0, "Created on", created.replace('T', " ").replace('Z', " +0000 UTC"));
-    page.labels_and_annotations(doc);
-    page.head(0, "Spec");
-    let pods = match selector(doc.at("/spec/podSelector")) {
-        all if all == "<none>" => "<none> (Allowing the specific traffic to all pods in this namespace)".to_owned(),
-        some => some,
-    };
-    page.field(1, "PodSelector", pods);
-    let mut types: Vec<String> = list(&doc.value, "/spec/policyTypes").iter().map(plain).collect();
-    if types.is_empty() {
-        types.push("Ingress".to_owned());
-        types.extend((!doc.at("/spec/egress").is_null()).then(|| "Egress".to_owned()));
-    }
-    let affects = |direction: &str| types.iter().any(|one| one == direction);
-    for (direction, rules, peers, side) in [
-        ("Ingress", "/spec/ingress", "From", "source"),
-        ("Egress", "/spec/egress", "To", "destination"),
-    ] {
-        let word = direction.to_lowercase();
-        if !affects(direction) {
-            page.line(1, format_args!("Not affecting {word} traffic"));
-            continue;
-        }
-        page.head(1, &format!("Allowing {word} traffic"));
-        let all = list(&doc.value, rules);
-        if all.is_empty() {
-            page.line(
-                2,
-                format_args!("<none> (Selected pods are isolated for {word} connectivity)"),
-            );
-        }
-        for (at, one) in all.iter().enumerate() {
-            if at > 0 {
-                page.line(2, "----------");
-            }
-            rule(one, peers, side, page);
-        }
-    }
-    page.field(1, "Policy Types", types.join(", "));
+pub fn ingress_class(doc: &Doc, page: &mut Page) {
+    let spec = IngressClass::new(&doc.value).spec();
+    heading(doc, page);
+    page.field(0, "Controller", spec.controller());
+    page.reference(0, "Parameters", TypedObjectReference::new(spec.parameters().json()));
 }
 
-fn rule(rule: &Value, peers: &str, side: &str, page: &mut Page) {
-    let ports = list(rule, "/ports");
-    if ports.is_empty() {
-        page.field(2, "To Port", "<any> (traffic allowed to all ports)");
-    }
-    for port in ports {
-        let protocol = or_else(text(port, "/protocol"), "TCP");
-        let (name, last) = match number(port, "/endPort") {
-            0 => ("To Port", String::new()),
-            last => ("To Port Range", format!("-{last}")),
-        };
-        let port = or_else(&plain(at(port, "/port")), "<any>");
-        page.field(2, name, format_args!("{port}{last}/{protocol}"));
-    }
-    let all = list(rule, &format!("/{}", peers.to_lowercase()));
-    if all.is_empty() {
-        page.field(2, peers, format_args!("<any> (traffic not restricted by {side})"));
-    }
-    for peer in all {
-        page.head(2, peers);
-        let block = at(peer, "/ipBlock");
-        if !block.is_null() {
-            page.head(3, "IPBlock");
-            page.field(4, "CIDR", text(block, "/cidr"));
-            page.field(4, "Except", texts(block, "/except"));
-        }
-        for (name, field) in [
-            ("NamespaceSelector", "/namespaceSelector"),
-            ("PodSelector", "/podSelector"),
-        ] {
-            if !at(peer, field).is_null() {
-                page.field(3, name, selector(at(peer, field)));
-            }
-        }
-    }
+pub fn service_cidr(doc: &Doc, page: &mut Page) {
+    heading(doc, page);
+    page.field(0, "CIDRs", ServiceCIDR::new(&doc.value).spec().cidrs().join(","));
+    page.conditions(doc, &[Condition::LAST_TRANSITION_TIME.name]);
+}
+
+pub fn ip_address(doc: &Doc, page: &mut Page) {
+    heading(doc, page);
+
+    let parent = IPAddress::new(&doc.value).spec().parent_ref();
+    page.head(0, "Parent Reference");
+    page.field(1, "Group", parent.group());
+    page.field(1, "Resource", parent.resource());
+    page.field(1, "Namespace", parent.namespace());
+    page.field(1, "Name", parent.name());
 }

@@ -1,73 +1,91 @@
 //! Description of a node, with the resources of its pods.
-use super::{Related, page::Page};
+use super::{
+    Related,
+    page::{Page, or_unset},
+};
 use sampan_api::{
     decode,
     pod_model::is_finished,
     quantity::{self, Resources, format_bytes, format_millis},
+    views::{Lease, LeaseSpec, Node, NodeCondition, NodeSpec, NodeSystemInfo, Pod, ResourceSlice},
 };
 use sampan_kinds::node::roles;
-use sampan_manifests::doc::{Doc, entries, list, plain, text, texts};
+use sampan_manifests::doc::{Doc, plain};
 use sampan_printers::{Moment, age};
-use serde_json::Value;
 use std::collections::BTreeMap;
 
+const POD_HEADERS: [&str; 7] = [
+    "Namespace",
+    "Name",
+    "CPU Requests",
+    "CPU Limits",
+    "Memory Requests",
+    "Memory Limits",
+    "Age",
+];
+
 pub fn describe(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {
-    let node = &doc.value;
+    let node = Node::new(&doc.value);
+    let spec = node.spec();
+    let status = node.status();
+
     page.field(0, "Name", doc.name());
-    page.field(0, "Roles", roles(node));
+    page.field(0, "Roles", roles(node.json()));
     page.metadata(doc);
-    let mut taints = Vec::from_iter(list(node, "/spec/taints"));
-    taints.sort_by_key(|&taint| (text(taint, "/effect"), text(taint, "/key")));
-    let taints = taints.into_iter().map(|taint| match text(taint, "/value") {
-        "" => format!("{}:{}", text(taint, "/key"), text(taint, "/effect")),
-        value => format!("{}={value}:{}", text(taint, "/key"), text(taint, "/effect")),
-    });
-    page.list(0, "Taints", taints);
-    page.field(0, "Unschedulable", doc.at("/spec/unschedulable") == &Value::Bool(true));
-    if let Some(lease) = &related.lease {
-        page.head(0, "Lease");
-        page.field(1, "HolderIdentity", lease.text("/spec/holderIdentity"));
-        for (name, pointer) in [("AcquireTime", "/spec/acquireTime"), ("RenewTime", "/spec/renewTime")] {
-            page.field(
-                1,
-                name,
-                lease.at(pointer).as_str().map_or("<unset>".to_owned(), age::long),
-            );
-        }
+    taints(spec, page);
+    page.field(0, "Unschedulable", spec.unschedulable());
+
+    if let Some(doc) = &related.lease {
+        lease(Lease::new(&doc.value).spec(), page);
     }
     page.conditions(
-        node,
+        doc,
         &[
-            "Type",
-            "Status",
-            "LastHeartbeatTime",
-            "LastTransitionTime",
-            "Reason",
-            "Message",
+            NodeCondition::LAST_HEARTBEAT_TIME.name,
+            NodeCondition::LAST_TRANSITION_TIME.name,
         ],
     );
+
     page.head(0, "Addresses");
-    list(node, "/status/addresses")
-        .iter()
-        .for_each(|a| page.field(1, text(a, "/type"), text(a, "/address")));
-    for (name, pointer) in [("Capacity", "/status/capacity"), ("Allocatable", "/status/allocatable")] {
-        page.head(0, name);
-        entries(node, pointer).for_each(|(resource, amount)| page.field(1, resource, plain(amount)));
+    for address in status.addresses() {
+        page.field(1, address.type_(), address.address());
     }
+
+    page.quantities(0, "Capacity", status.capacity());
+    page.quantities(0, "Allocatable", status.allocatable());
     device_pools(&related.resource_slices, page);
-    system(node, page);
-    page.field_if(0, "PodCIDR", doc.text("/spec/podCIDR"));
-    page.field_if(0, "PodCIDRs", &texts(node, "/spec/podCIDRs"));
-    page.field_if(0, "ProviderID", doc.text("/spec/providerID"));
-    if related.forbidden.contains(&"pods") {
-        return;
+
+    system(status.node_info(), page);
+    page.field_if(0, "PodCIDR", spec.pod_cidr());
+    page.field_if(0, "PodCIDRs", &spec.pod_cidrs().join(","));
+    page.field_if(0, "ProviderID", spec.provider_id());
+
+    if !related.forbidden.contains(&"pods") {
+        let running: Vec<&Doc> = related.pods.iter().filter(|pod| !finished(pod)).collect();
+        pods(&running, node, now, page);
     }
-    let running: Vec<&Doc> = related.pods.iter().filter(|pod| !finished(pod)).collect();
-    pods(&running, node, now, page);
+}
+
+fn taints(spec: NodeSpec<'_>, page: &mut Page) {
+    let mut taints = spec.taints().to_vec();
+    taints.sort_by_key(|taint| (taint.effect(), taint.key()));
+
+    let taints = taints.into_iter().map(|taint| match taint.value() {
+        "" => format!("{}:{}", taint.key(), taint.effect()),
+        value => format!("{}={value}:{}", taint.key(), taint.effect()),
+    });
+    page.list(0, "Taints", taints);
+}
+
+fn lease(lease: LeaseSpec<'_>, page: &mut Page) {
+    page.head(0, "Lease");
+    page.field(1, "HolderIdentity", lease.holder_identity().unwrap_or_default());
+    page.field(1, "AcquireTime", or_unset(lease.acquire_time().map(age::long)));
+    page.field(1, "RenewTime", or_unset(lease.renew_time().map(age::long)));
 }
 
 fn finished(pod: &Doc) -> bool {
-    is_finished(pod.text("/status/phase"))
+    is_finished(Pod::new(&pod.value).status().phase())
 }
 
 /// Adds the numbers of ResourceSlices and devices in each pool.
@@ -75,11 +93,14 @@ fn device_pools(slices: &[Doc], page: &mut Page) {
     if slices.is_empty() {
         return;
     }
+
     let mut pools = BTreeMap::<_, Vec<usize>>::new();
     for slice in slices {
-        let pool = pools.entry((slice.text("/spec/driver"), slice.text("/spec/pool/name")));
-        pool.or_default().push(list(&slice.value, "/spec/devices").len());
+        let spec = ResourceSlice::new(&slice.value).spec();
+        let pool = pools.entry((spec.driver(), spec.pool().name()));
+        pool.or_default().push(spec.devices().len());
     }
+
     let rows = pools.into_iter().map(|((driver, pool), sizes)| {
         let devices: usize = sizes.iter().sum();
         vec![
@@ -93,27 +114,23 @@ fn device_pools(slices: &[Doc], page: &mut Page) {
     page.table(1, &["Driver", "Pool", "Slices", "Devices"], rows);
 }
 
-fn system(node: &Value, page: &mut Page) {
+fn system(info: NodeSystemInfo<'_>, page: &mut Page) {
     page.head(0, "System Info");
-    for (name, field) in [
-        ("Machine ID", "machineID"),
-        ("System UUID", "systemUUID"),
-        ("Boot ID", "bootID"),
-        ("Kernel Version", "kernelVersion"),
-        ("OS Image", "osImage"),
-        ("Operating System", "operatingSystem"),
-        ("Architecture", "architecture"),
-        ("Container Runtime Version", "containerRuntimeVersion"),
-        ("Kubelet Version", "kubeletVersion"),
-        ("Kube-Proxy Version", "kubeProxyVersion"),
-    ] {
-        page.field_if(1, name, text(node, &format!("/status/nodeInfo/{field}")));
-    }
+    page.field_if(1, "Machine ID", info.machine_id());
+    page.field_if(1, "System UUID", info.system_uuid());
+    page.field_if(1, "Boot ID", info.boot_id());
+    page.field_if(1, "Kernel Version", info.kernel_version());
+    page.field_if(1, "OS Image", info.os_image());
+    page.field_if(1, "Operating System", info.operating_system());
+    page.field_if(1, "Architecture", info.architecture());
+    page.field_if(1, "Container Runtime Version", info.container_runtime_version());
+    page.field_if(1, "Kubelet Version", info.kubelet_version());
+    page.field_if(1, "Kube-Proxy Version", info.kube_proxy_version());
 }
 
 /// Returns the requests and limits of a pod.
 fn resources(pod: &Doc) -> (Resources, Resources) {
-    let spec = decode::from_value(pod.at("/spec")).unwrap_or_default();
+    let spec = decode::from_value(Pod::new(&pod.value).spec().json()).unwrap_or_default();
     let requests = quantity::pod_requests(&spec).unwrap_or_default();
     let limits = Resources {
         milli_cpu: quantity::pod_limit(&spec, "cpu", quantity::millis).unwrap_or(0),
@@ -124,64 +141,63 @@ fn resources(pod: &Doc) -> (Resources, Resources) {
     (requests, limits)
 }
 
-fn pods(pods: &[&Doc], node: &Value, now: Moment, page: &mut Page) {
-    let allocatable = entries(node, "/status/allocatable")
-        .map(|(name, amount)| (name.clone(), plain(amount)))
-        .collect::<Vec<_>>();
-    let all = Resources::from_quantities(allocatable.iter().map(|(n, a)| (n.as_str(), a.as_str()))).unwrap_or_default();
-    let cpu = |milli: u64| format!("{} ({}%)", format_millis(milli), share(milli, all.milli_cpu));
-    let memory = |bytes: u64| format!("{} ({}%)", format_bytes(bytes), share(bytes, all.memory));
-    page.line(0, format_args!("Non-terminated Pods:\t({} in total)", pods.len()));
-    let mut sum = (Resources::default(), Resources::default());
-    let rows: Vec<Vec<String>> = pods
-        .iter()
-        .map(|pod| {
-            let (requests, limits) = resources(pod);
-            sum = (sum.0.plus(requests), sum.1.plus(limits));
-            vec![
-                pod.namespace().to_owned(),
-                pod.name().to_owned(),
-                cpu(requests.milli_cpu),
-                cpu(limits.milli_cpu),
-                memory(requests.memory),
-                memory(limits.memory),
-                now.age(&pod.value),
-            ]
-        })
-        .collect();
-    page.table(
-        1,
-        &[
-            "Namespace",
-            "Name",
-            "CPU Requests",
-            "CPU Limits",
-            "Memory Requests",
-            "Memory Limits",
-            "Age",
-        ],
-        rows,
+/// Adds the resources of each pod, and their sums.
+fn pods(pods: &[&Doc], node: Node<'_>, now: Moment, page: &mut Page) {
+    let allocatable = Vec::from_iter(
+        node.status()
+            .allocatable()
+            .iter()
+            .map(|(name, amount)| (name.to_owned(), plain(amount))),
     );
-    page.head(0, "Allocated resources");
-    page.line(1, "(The sum of the limits may exceed what the node has.)");
-    let (requests, limits) = sum;
-    let disk = |bytes: u64| format!("{} ({}%)", format_bytes(bytes), share(bytes, all.ephemeral_storage));
+    let quantities = allocatable
+        .iter()
+        .map(|(name, amount)| (name.as_str(), amount.as_str()));
+    let all = Resources::from_quantities(quantities).unwrap_or_default();
+
+    let cpu = |of: Resources| {
+        format!(
+            "{} ({}%)",
+            format_millis(of.milli_cpu),
+            share(of.milli_cpu, all.milli_cpu)
+        )
+    };
+    let memory = |of: Resources| bytes_with_share(of.memory, all.memory);
+    let disk = |of: Resources| bytes_with_share(of.ephemeral_storage, all.ephemeral_storage);
+
+    let mut all_requests = Resources::default();
+    let mut all_limits = Resources::default();
+    let mut rows = Vec::new();
+    for pod in pods {
+        let (requests, limits) = resources(pod);
+        all_requests = all_requests.plus(requests);
+        all_limits = all_limits.plus(limits);
+        rows.push(vec![
+            pod.namespace().to_owned(),
+            pod.name().to_owned(),
+            cpu(requests),
+            cpu(limits),
+            memory(requests),
+            memory(limits),
+            now.age(&pod.value),
+        ]);
+    }
+    page.line(0, format_args!("Non-terminated Pods:\t({} in total)", pods.len()));
+    page.table(1, &POD_HEADERS, rows);
+
     let mut rows = vec![
-        vec!["cpu".to_owned(), cpu(requests.milli_cpu), cpu(limits.milli_cpu)],
-        vec!["memory".to_owned(), memory(requests.memory), memory(limits.memory)],
-        vec![
-            "ephemeral-storage".to_owned(),
-            disk(requests.ephemeral_storage),
-            disk(limits.ephemeral_storage),
-        ],
+        vec!["cpu".to_owned(), cpu(all_requests), cpu(all_limits)],
+        vec!["memory".to_owned(), memory(all_requests), memory(all_limits)],
+        vec!["ephemeral-storage".to_owned(), disk(all_requests), disk(all_limits)],
     ];
     rows.extend(other_resources(pods, &allocatable));
+    page.head(0, "Allocated resources");
+    page.line(1, "(The sum of the limits may exceed what the node has.)");
     page.table(1, &["Resource", "Requests", "Limits"], rows);
 }
 
 /// Returns the rows of a node's huge pages, and then those of its extended resources.
 fn other_resources(pods: &[&Doc], allocatable: &[(String, String)]) -> Vec<Vec<String>> {
-    let read = |pod: &&Doc| decode::from_value(pod.at("/spec")).unwrap_or_default();
+    let read = |pod: &&Doc| decode::from_value(Pod::new(&pod.value).spec().json()).unwrap_or_default();
     let specs: Vec<_> = pods.iter().map(read).collect();
     let sums = |name: &str| {
         let mut sums = [0_u64; 2];
@@ -194,12 +210,13 @@ fn other_resources(pods: &[&Doc], allocatable: &[(String, String)]) -> Vec<Vec<S
         }
         sums
     };
-    let (mut rows, mut extended) = (Vec::new(), Vec::new());
+
+    let mut rows = Vec::new();
+    let mut extended = Vec::new();
     for (name, all) in allocatable {
         if name.starts_with("hugepages-") {
             let all = units(all).unsigned_abs();
-            let [requests, limits] =
-                sums(name).map(|bytes| format!("{} ({}%)", format_bytes(bytes), share(bytes, all)));
+            let [requests, limits] = sums(name).map(|bytes| bytes_with_share(bytes, all));
             rows.push(vec![name.clone(), requests, limits]);
         } else if name.contains('/') {
             let [requests, limits] = sums(name).map(|amount| amount.to_string());
@@ -213,6 +230,10 @@ fn other_resources(pods: &[&Doc], allocatable: &[(String, String)]) -> Vec<Vec<S
 /// An invalid or negative quantity counts as nothing.
 fn units(text: &str) -> i64 {
     quantity::units(text).unwrap_or(0).max(0)
+}
+
+fn bytes_with_share(bytes: u64, whole: u64) -> String {
+    format!("{} ({}%)", format_bytes(bytes), share(bytes, whole))
 }
 
 /// Returns a part in percent.

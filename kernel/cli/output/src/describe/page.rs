@@ -1,12 +1,23 @@
 //! Builder for descriptions: indented lines of fields, aligned at the end.
 use crate::tabwriter;
-use sampan_manifests::doc::{Doc, LAST_APPLIED, entries, list, plain, text};
+use sampan_api::{
+    json::FieldValue,
+    pod_model::conditions,
+    views::{Condition, Map, TypedObjectReference},
+};
+use sampan_manifests::doc::{Doc, LAST_APPLIED, plain};
 use sampan_printers::{age, columns::or_none};
 use serde_json::Value;
 use std::fmt::Display;
 
 /// Maximum length of an annotation's value on the line of its key.
 const LONG: usize = 140;
+
+/// Formats an optional field, as `<unset>` if it is absent or empty.
+pub fn or_unset(value: Option<impl Display>) -> String {
+    let text = value.map(|value| value.to_string()).filter(|text| !text.is_empty());
+    text.unwrap_or_else(|| "<unset>".to_owned())
+}
 
 /// A description in progress. Cells end in tabs, which [`tabwriter::align`] turns into columns.
 #[derive(Default)]
@@ -23,6 +34,13 @@ impl Page {
     /// Adds a field unless the value is empty.
     pub fn field_if(&mut self, level: usize, name: &str, value: &str) {
         if !value.is_empty() {
+            self.field(level, name, value);
+        }
+    }
+
+    /// Adds a field if there is a value.
+    pub fn field_if_some(&mut self, level: usize, name: &str, value: Option<impl Display>) {
+        if let Some(value) = value {
             self.field(level, name, value);
         }
     }
@@ -55,18 +73,25 @@ impl Page {
     }
 
     /// Adds a map, with one entry per line.
-    pub fn map(&mut self, level: usize, name: &str, map: &Value) {
-        let pairs = entries(map, "").map(|(key, value)| format!("{key}={}", plain(value)));
+    pub fn map<'a>(&mut self, level: usize, name: &str, map: Map<'a, &'a str>) {
+        let pairs = map.iter().map(|(key, value)| format!("{key}={value}"));
         self.list(level, name, pairs);
     }
 
+    /// Adds a block with the quantity of each resource.
+    pub fn quantities<'a>(&mut self, level: usize, name: &str, map: Map<'a, &'a Value>) {
+        self.head(level, name);
+        for (resource, amount) in map.iter() {
+            self.field(level + 1, resource, plain(amount));
+        }
+    }
+
     /// Adds annotations. Long values are on the lines below their keys.
-    pub fn annotations(&mut self, level: usize, name: &str, map: &Value) {
-        let pairs = entries(map, "").filter(|(key, _)| *key != LAST_APPLIED);
+    pub fn annotations<'a>(&mut self, level: usize, name: &str, map: Map<'a, &'a str>) {
+        let pairs = map.iter().filter(|(key, _)| *key != LAST_APPLIED);
         let pairs = pairs
             .filter(|(key, _)| !key.ends_with("/last-applied"))
             .map(|(key, value)| {
-                let value = plain(value);
                 let short = value.len() <= LONG && !value.contains('\n');
                 if short {
                     format!("{key}: {value}")
@@ -86,8 +111,8 @@ impl Page {
     }
 
     pub fn labels_and_annotations(&mut self, doc: &Doc) {
-        self.map(0, "Labels", doc.at("/metadata/labels"));
-        self.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+        self.map(0, "Labels", doc.metadata().labels());
+        self.annotations(0, "Annotations", doc.metadata().annotations());
     }
 
     /// Adds the labels, the annotations and the time of creation.
@@ -97,18 +122,18 @@ impl Page {
     }
 
     pub fn created(&mut self, doc: &Doc) {
-        let created = age::long(doc.text("/metadata/creationTimestamp"));
+        let created = age::long(doc.object().created());
         self.field(0, "CreationTimestamp", created);
     }
 
     /// Adds a reference to an object by its group, kind and name, if there is one.
-    pub fn reference(&mut self, level: usize, name: &str, reference: &Value) {
-        if reference.is_object() {
+    pub fn reference(&mut self, level: usize, name: &str, reference: TypedObjectReference<'_>) {
+        if reference.is_set() {
             self.head(level, name);
-            self.field_if(level + 1, "APIGroup", text(reference, "/apiGroup"));
-            self.field(level + 1, "Kind", text(reference, "/kind"));
-            self.field(level + 1, "Name", text(reference, "/name"));
-            self.field_if(level + 1, "Namespace", text(reference, "/namespace"));
+            self.field_if(level + 1, "APIGroup", reference.api_group().unwrap_or_default());
+            self.field(level + 1, "Kind", reference.kind());
+            self.field(level + 1, "Name", reference.name());
+            self.field_if(level + 1, "Namespace", reference.namespace().unwrap_or_default());
         }
     }
 
@@ -130,24 +155,38 @@ impl Page {
         }
     }
 
-    /// Adds a table of conditions, if there are any. The headers are the fields' names with a capital letter.
-    pub fn conditions(&mut self, object: &Value, headers: &[&str]) {
-        let conditions = list(object, "/status/conditions");
+    /// Adds a table of conditions, if there are any. `times` are the names of the fields with the times to show.
+    pub fn conditions(&mut self, doc: &Doc, times: &[&str]) {
+        let state = [Condition::TYPE.name, Condition::STATUS.name];
+        let cause = [Condition::REASON.name, Condition::MESSAGE.name];
+        self.condition_table(doc, &[&state[..], times, &cause].concat());
+    }
+
+    /// As [`Self::conditions`], without times and messages.
+    pub fn short_conditions(&mut self, doc: &Doc) {
+        self.condition_table(
+            doc,
+            &[Condition::TYPE.name, Condition::STATUS.name, Condition::REASON.name],
+        );
+    }
+
+    /// The headers are the fields' names with a capital letter.
+    fn condition_table(&mut self, doc: &Doc, fields: &[&str]) {
+        let conditions = conditions::all(doc.object().status());
         if conditions.is_empty() {
             return;
         }
-        let cell = |condition: &Value, header: &str| {
-            let (initial, rest) = header.split_at(1);
-            let value = plain(&condition[initial.to_lowercase() + rest]);
-            if header.ends_with("Time") {
-                age::long(&value)
-            } else {
-                value
-            }
+
+        let headers = Vec::from_iter(fields.iter().map(|field| field[..1].to_uppercase() + &field[1..]));
+        let headers = Vec::from_iter(headers.iter().map(String::as_str));
+        let cell = |condition: &Value, field: &str| match condition[field].text() {
+            time if field.ends_with("Time") => age::long(time),
+            text => text.to_owned(),
         };
+        let row = |condition: &Value| Vec::from_iter(fields.iter().map(|field| cell(condition, field)));
+
         self.head(0, "Conditions");
-        let row = |condition: &Value| Vec::from_iter(headers.iter().map(|header| cell(condition, header)));
-        self.table(1, headers, conditions.iter().map(row));
+        self.table(1, &headers, conditions.iter().map(row));
     }
 
     pub fn to_text(&self) -> String {

@@ -1,39 +1,39 @@
 //! Descriptions of PriorityClasses and PodDisruptionBudgets.
 use super::page::Page;
+use sampan_api::views::{PodDisruptionBudget, PriorityClass};
 use sampan_kinds::priority_class::{is_default, preemption};
-use sampan_manifests::doc::{Doc, number, plain};
+use sampan_manifests::doc::Doc;
 use sampan_printers::columns::{or_none, selector};
 
 pub fn priority_class(doc: &Doc, page: &mut Page) {
+    let class = PriorityClass::new(&doc.value);
     page.field(0, "Name", doc.name());
-    page.field(0, "Value", number(&doc.value, "/value"));
+    page.field(0, "Value", class.value());
     page.field(0, "GlobalDefault", is_default(&doc.value));
     page.field(0, "PreemptionPolicy", preemption(&doc.value));
-    page.field(0, "Description", doc.text("/description"));
-    page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+    page.field(0, "Description", class.description());
+    page.annotations(0, "Annotations", class.metadata().annotations());
 }
 
 pub fn disruption_budget(doc: &Doc, page: &mut Page) {
+    let budget = PodDisruptionBudget::new(&doc.value);
+    let spec = budget.spec();
     page.name(doc);
-    for (name, field) in [
-        ("Min available", "/spec/minAvailable"),
-        ("Max unavailable", "/spec/maxUnavailable"),
-    ] {
-        page.field_if(0, name, &plain(doc.at(field)));
-    }
+    page.field_if_some(0, "Min available", spec.min_available());
+    page.field_if_some(0, "Max unavailable", spec.max_unavailable());
+
     // An empty selector selects all pods, a missing one selects none.
-    let chosen = match doc.at("/spec/selector") {
-        serde_json::Value::Null => "<unset>".to_owned(),
-        chosen => or_none(&selector(chosen)),
+    let chosen = if spec.selector().is_set() {
+        or_none(&selector(spec.selector().json()))
+    } else {
+        "<unset>".to_owned()
     };
     page.field(0, "Selector", chosen);
+
+    let status = budget.status();
     page.head(0, "Status");
-    for (name, field) in [
-        ("Allowed disruptions", "disruptionsAllowed"),
-        ("Current", "currentHealthy"),
-        ("Desired", "desiredHealthy"),
-        ("Total", "expectedPods"),
-    ] {
-        page.field(2, name, number(&doc.value, &format!("/status/{field}")));
-    }
+    page.field(2, "Allowed disruptions", status.disruptions_allowed());
+    page.field(2, "Current", status.current_healthy());
+    page.field(2, "Desired", status.desired_healthy());
+    page.field(2, "Total", status.expected_pods());
 }

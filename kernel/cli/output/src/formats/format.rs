@@ -39,11 +39,13 @@ impl Format {
         if argument.is_some() && ["wide", "yaml", "json", "name"].contains(&name) {
             bail!("-o {name} takes no value");
         }
+
         let argument = || {
             argument
                 .filter(|a| !a.is_empty())
                 .with_context(|| format!("-o {name} needs a value: -o {name}=…"))
         };
+
         Ok(match name {
             "wide" => Format::Wide,
             "yaml" => Format::Yaml,
@@ -166,7 +168,9 @@ fn columns(text: &str) -> Result<Vec<(String, jsonpath::Path)>> {
 
 /// Splits at commas outside of brackets.
 fn split(text: &str) -> Vec<&str> {
-    let (mut depth, mut start, mut parts) = (0_i32, 0, Vec::new());
+    let mut depth = 0_i32;
+    let mut start = 0;
+    let mut parts = Vec::new();
     for (at, c) in text.char_indices() {
         match c {
             '[' | '(' => depth += 1,

@@ -68,7 +68,8 @@ fn with_keys<T>(keys: Vec<SortKey>, elements: impl IntoIterator<Item = T>) -> Ve
 /// Prints and removes the rows of a table.
 pub fn table(table: &mut Table, headers: bool, keys: Vec<SortKey>) {
     if is_active() {
-        let (columns, rows) = (table.headers().to_vec(), with_keys(keys, table.take_rows()));
+        let columns = table.headers().to_vec();
+        let rows = with_keys(keys, table.take_rows());
         send(Part::Rows { columns, rows, headers });
     } else {
         print!("{}", table.to_text(headers));

@@ -56,6 +56,7 @@ pub fn cells(doc: &Doc, event: &str, table_options: &TableOptions, now: Moment) 
     let mut cells: Vec<String> = Vec::new();
     cells.extend(table_options.events.then(|| event.to_owned()));
     cells.extend(table_options.namespace.then(|| doc.namespace().to_owned()));
+
     if let Some(custom) = custom_kinds::details(doc.kind) {
         cells.push(if table_options.show_kind {
             doc.full_name()
@@ -73,12 +74,14 @@ pub fn cells(doc: &Doc, event: &str, table_options: &TableOptions, now: Moment) 
             });
         }
     }
+
     if !table_options.asleep.is_empty() {
         cells.push(columns::or_none(
             table_options.asleep.get(doc.uid()).map_or("", String::as_str),
         ));
     }
-    let labels = doc.at("/metadata/labels");
+
+    let labels = doc.metadata().labels().json();
     cells.extend(
         table_options
             .label_columns

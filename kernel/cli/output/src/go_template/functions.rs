@@ -66,11 +66,14 @@ fn is_equal(one: &Found<'_>, other: &Found<'_>) -> Result<bool, Failed> {
 }
 
 fn compare(one: &Found<'_>, other: &Found<'_>) -> Result<Ordering, Failed> {
-    let (one, other) = (one.as_deref(), other.as_deref());
-    let (one, other) = (one.unwrap_or(&Value::Null), other.unwrap_or(&Value::Null));
+    let one = one.as_deref();
+    let other = other.as_deref();
+    let one = one.unwrap_or(&Value::Null);
+    let other = other.unwrap_or(&Value::Null);
     match (one, other) {
         (Value::Number(a), Value::Number(b)) => {
-            let (a, b) = (a.as_f64().unwrap_or_default(), b.as_f64().unwrap_or_default());
+            let a = a.as_f64().unwrap_or_default();
+            let b = b.as_f64().unwrap_or_default();
             Ok(a.total_cmp(&b))
         }
         (Value::String(a), Value::String(b)) => Ok(a.cmp(b)),

@@ -125,6 +125,7 @@ impl Reader<'_> {
             let mut text = if trims_before { text.trim_start() } else { text }.to_owned();
             self.at += length;
             self.trims = false;
+
             if !is_last {
                 self.at += 2;
                 // A minus needs a space after it: `{{-3}}` is a number.
@@ -134,17 +135,20 @@ impl Reader<'_> {
                     text.truncate(text.trim_end().len());
                 }
             }
+
             if !text.is_empty() {
                 nodes.push(Node::Text(text));
             }
             if is_last {
                 return Ok((nodes, BlockEnd::Text));
             }
+
             self.spaces();
             if self.eat("/*") {
                 self.comment()?;
                 continue;
             }
+
             let start = self.at;
             match self.word().as_str() {
                 "end" => {

@@ -95,6 +95,7 @@ impl Verb {
                 text(value)
             ))
         };
+
         let plain = match (self.letter, value.as_deref()) {
             ('s' | 'v', _) => match self.precision {
                 Some(precision) => text(value).chars().take(precision).collect(),
@@ -117,6 +118,7 @@ impl Verb {
             }
             _ => return Err(wrong("a number")),
         };
+
         let room = self.width.saturating_sub(plain.chars().count());
         if self.left {
             return Ok(plain + &" ".repeat(room));
@@ -124,6 +126,7 @@ impl Verb {
         if !self.zeros {
             return Ok(" ".repeat(room) + &plain);
         }
+
         // Zeros stand between the sign and the digits.
         let (sign, digits) = plain
             .strip_prefix('-')
