@@ -197,6 +197,7 @@ fn files(name: &str, world: World, language: Language) -> Result<Vec<Source>> {
         _ => None,
     };
     let loading = loading(world, folder, Some(test_flags), slot);
+
     let put_in = |text: &str| {
         let text = text
             .replace("LOADING\n", &loading)
@@ -211,6 +212,7 @@ fn files(name: &str, world: World, language: Language) -> Result<Vec<Source>> {
             );
         with_names(&text, name)
     };
+
     let own = templates::of(language, world)?.into_iter();
     let own = own.map(|(path, text)| (path.to_owned(), put_in(&text)));
     let vendored = match language {

@@ -45,7 +45,8 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
         ));
     }
     file.keys.take_if(|_| without_keys);
-    let (contents, has_keys) = (file.contents.clone(), file.keys.is_some());
+    let contents = file.contents.clone();
+    let has_keys = file.keys.is_some();
     let restore = Restore::prepare(file, data, names)?;
     let addresses = Vec::from_iter(contents.members.iter().map(|member| member.address.clone()));
     if has_keys && let Some(server) = up::running_server(&restore.aside(), &addresses).await {

@@ -3,13 +3,15 @@ use super::pod_history::PodHistory;
 use anyhow::{Context, Result, bail};
 use sampan_api::{
     Key, Object,
+    pod_model::conditions,
     rpc::{
         self, EventType, PluginHeader, PluginRequest, Selection, objects_client::ObjectsClient,
         planning_client::PlanningClient, plugins_client::PluginsClient, runtime_client::RuntimeClient,
     },
+    views::{DeploymentStatus, PluginSpec, PluginStatus},
 };
 use sampan_session::plugin_upload::chunks;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -128,7 +130,10 @@ impl Client {
     /// Waits until all pods of a deployment are available.
     pub async fn wait_available(&self, deployment: &str, replicas: usize, limit: Duration) -> Result<()> {
         let what = format!("available with {replicas} pods");
-        let wanted = |object: &Object| object.field_value("status")["availableReplicas"] == json!(replicas);
+        let wanted = |object: &Object| {
+            let available = DeploymentStatus::new(&object.field_value("status")).available_replicas();
+            usize::try_from(available) == Ok(replicas)
+        };
         self.wait_for(&deployment_key(deployment), limit, &what, wanted).await
     }
 
@@ -194,9 +199,8 @@ impl Client {
         let key = Key::new(sampan_api::plugin::RESOURCE, "", name);
         let decides = |plugin: &Object| {
             let status = plugin.field_value("status");
-            let mut conditions = status["conditions"].as_array().into_iter().flatten();
-            status["observedGeneration"] == plugin.metadata.generation
-                && conditions.any(|condition| condition["type"] == "Active" && condition["status"] == "True")
+            let is_current = PluginStatus::new(&status).observed_generation() == Some(plugin.metadata.generation);
+            is_current && conditions::is_true(&status, "Active")
         };
         self.wait_for(&key, limit, "the deciding plugin", decides).await
     }
@@ -205,12 +209,9 @@ impl Client {
     pub async fn plugin(&self, name: &str) -> Result<(String, String, String)> {
         let object = self.get(&Key::new(sampan_api::plugin::RESOURCE, "", name)).await?;
         let spec = object.field_value("spec");
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        Ok((
-            text(&spec["digest"]),
-            text(&spec["mode"]),
-            text(&object.field_value("status")["message"]),
-        ))
+        let spec = PluginSpec::new(&spec);
+        let message = PluginStatus::new(&object.field_value("status")).message().to_owned();
+        Ok((spec.digest().to_owned(), spec.mode().to_owned(), message))
     }
 
     /// Watches pods, and updates the history and the endpoints of both apps.

@@ -20,6 +20,7 @@ use sampan_hosts::{Namespace, leftovers};
 use sampan_session::channel;
 use std::{fs, path::Path, process::ExitCode, sync::Arc, time::Instant};
 use steps::{App, DemoSteps};
+use tempfile::TempDir;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     sync::{Mutex, watch},
@@ -49,67 +50,88 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     // From now on a signal only ends the steps, so that the cluster is removed in any case.
     let signals = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
     let signals = signals.into_iter().collect::<Result<Vec<_>, _>>()?;
+
     let home = tempfile::Builder::new()
         .prefix("sampan-demo-")
         .tempdir()
         .context("cannot create a temporary directory")?;
-    let number = std::process::id();
-    let cgroup = format!("sampan-demo-{number}");
     let mut report = Report::new();
     say(&format!("A cluster with one node, in {}:", home.path().display()));
-    let mut settings = Settings::new(home.path().join("data"));
+
+    let settings = settings(&args, home.path())?;
+    let cgroup = settings.cgroup.clone();
+    let rootless = settings.rootless;
+    let cluster = start(settings, &mut report).await?;
+
+    let client = Client::new(channel(&cluster.access())?);
+    let (mut report, outcome) = run_demo(client, report, home.path(), rootless, signals).await;
+    stop(cluster, home, &cgroup, &mut report).await?;
+
+    report.print();
+    if !sampan_api::version::IS_OPTIMISED {
+        say("These times are from an unoptimised build. For real clusters, build with `cargo build --release`.");
+    }
+
+    outcome.context("the demo failed")?;
+    Ok(if report.good() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn settings(args: &DemoArgs, home: &Path) -> Result<Settings> {
+    let mut settings = Settings::new(home.join("data"));
     settings.rootless |= args.rootless;
     settings.name = "demo".to_owned();
     settings.compiler = compile::in_child_process();
+
     // Avoids conflicts with a cluster on this host, and with other demos.
-    settings.cgroup.clone_from(&cgroup);
+    let number = std::process::id();
+    settings.cgroup = format!("sampan-demo-{number}");
+
     // The same for the pod range, which must not overlap with the range of Services either.
     let pods = format!("10.{}.{}.0/24", 112 + number / 256 % 16, number % 256);
     settings.ranges = Some(ClusterRanges::read(&pods, "").map_err(Error::msg)?);
-    let rootless = settings.rootless;
-    if rootless {
+    Ok(settings)
+}
+
+async fn start(settings: Settings, report: &mut Report) -> Result<Cluster> {
+    if settings.rootless {
         let why = "containers need root; run the demo as root to see it";
         report.leave_out(Point::ContainerAnswers, why);
         let why = "the pod network needs root; run the demo as root to see it";
         report.leave_out(Point::ServiceBalances, why);
     }
+
     let step = report.step("start the control plane and the node");
     let started = Instant::now();
     let cluster = Cluster::start(settings).await?;
     let took = started.elapsed().as_secs_f64() * 1000.0;
     step.done("ready");
-    report.check(Point::ClusterStarts, true, format!("ready after {took:.0} ms"));
 
-    let client = Client::new(channel(&cluster.access())?);
-    let outcome = run_demo(client, report, home.path(), rootless, signals).await;
-    let (mut report, error) = match outcome {
-        (report, Ok(())) => (report, None),
-        (report, Err(error)) => (report, Some(error)),
-    };
+    report.check(Point::ClusterStarts, true, format!("ready after {took:.0} ms"));
+    Ok(cluster)
+}
+
+/// Stops the cluster, removes its directory, and reports what it has left on the host.
+async fn stop(cluster: Cluster, home: TempDir, cgroup: &str, report: &mut Report) -> Result<()> {
     let step = report.step("stop the cluster, and check for leftovers");
+    let data = home.path().join("data");
     cluster.stop(true).await;
-    sampan_daemon::in_container::unmount_layers(&home.path().join("data"));
-    let left = what_is_left(&home.path().join("data"), &cgroup).await;
+    sampan_daemon::in_container::unmount_layers(&data);
+
+    let left = what_is_left(&data, cgroup).await;
     home.close().context("cannot remove the temporary directory")?;
     step.done(if left.is_empty() { "nothing" } else { "something" });
+
     let seen = if left.is_empty() {
         "no process, mount, interface or cgroup".to_owned()
     } else {
         left.join("; ")
     };
     report.check(Point::NothingIsLeft, left.is_empty(), seen);
-    report.print();
-    if !sampan_api::version::IS_OPTIMISED {
-        say("These times are from an unoptimised build. For real clusters, build with `cargo build --release`.");
-    }
-    match error {
-        Some(error) => Err(error.context("the demo failed")),
-        None => Ok(if report.good() {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        }),
-    }
+    Ok(())
 }
 
 /// Runs all steps on the started cluster, or those before one of the signals.
@@ -124,9 +146,11 @@ async fn run_demo(
     let (hello, hello_ready) = watch::channel(Vec::new());
     let history = Arc::new(Mutex::new(PodHistory::default()));
     let watcher = {
-        let (client, history) = (client.clone(), history.clone());
+        let client = client.clone();
+        let history = history.clone();
         tokio::spawn(async move { client.watch_pods(history, [("web", web), ("hello", hello)]).await })
     };
+
     let mut apps = vec![App::hello(hello_ready)];
     if !rootless {
         apps.insert(0, App::web(web_ready));
@@ -138,6 +162,7 @@ async fn run_demo(
         apps,
         front: None,
     };
+
     let interrupted = futures::future::select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv())));
     let outcome = tokio::select! {
         outcome = run_steps(&mut demo, home, rootless) => outcome,

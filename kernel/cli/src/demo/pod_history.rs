@@ -1,5 +1,10 @@
 //! History of the demo's pods, which shows that no pod is lost or bound twice.
-use sampan_api::{Object, plan::policy_of};
+use sampan_api::{
+    Object,
+    plan::policy_of,
+    pod_model::conditions,
+    views::{PodSpec, PodStatus},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -29,25 +34,24 @@ impl PodHistory {
     /// Records the state of a pod, or its last state if it is `gone`.
     pub fn see(&mut self, pod: &Object, gone: bool) {
         let spec = pod.field_value("spec");
+        let spec = PodSpec::new(&spec);
         let status = pod.field_value("status");
+        let status = PodStatus::new(&status);
+
         let entry = self.pods.entry(pod.metadata.uid.clone()).or_default();
-        let node = spec["nodeName"].as_str().unwrap_or_default();
+        let node = spec.node_name();
         if !entry.node.is_empty() && node != entry.node {
             self.bound_twice.insert(pod.metadata.name.clone());
         }
+
         entry.name.clone_from(&pod.metadata.name);
         entry.app = pod.metadata.labels.get("app").cloned().unwrap_or_default();
         node.clone_into(&mut entry.node);
         entry.policy = policy_of(pod).unwrap_or_default();
         entry.deleting = pod.metadata.deletion_timestamp.is_some();
         entry.gone = gone;
-        let conditions = status["conditions"].as_array().cloned().unwrap_or_default();
-        entry.ready = conditions.iter().any(|c| c["type"] == "Ready" && c["status"] == "True");
-        let port = spec["containers"][0]["ports"][0]["containerPort"]
-            .as_u64()
-            .and_then(|p| u16::try_from(p).ok());
-        let ip = status["podIP"].as_str().and_then(|ip| ip.parse::<IpAddr>().ok());
-        entry.address = ip.zip(port).map(SocketAddr::from);
+        entry.ready = conditions::is_true(status.json(), "Ready");
+        entry.address = address(spec, status);
     }
 
     fn alive<'a>(&'a self, app: &'a str) -> impl Iterator<Item = &'a Entry> {
@@ -87,4 +91,11 @@ impl PodHistory {
         }
         counts
     }
+}
+
+/// Returns the address of the first port of a pod's first container.
+fn address(spec: PodSpec<'_>, status: PodStatus<'_>) -> Option<SocketAddr> {
+    let ip: IpAddr = status.pod_ip().parse().ok()?;
+    let port = spec.containers().first()?.ports().first()?.container_port();
+    Some(SocketAddr::new(ip, port.try_into().ok()?))
 }

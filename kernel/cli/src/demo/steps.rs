@@ -6,7 +6,10 @@ use super::{
     report::{Point, Report},
 };
 use anyhow::{Context, Result, bail};
-use sampan_api::Key;
+use sampan_api::{
+    Key,
+    views::{JobStatus, PodStatus, ServiceSpec},
+};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -114,10 +117,8 @@ impl DemoSteps {
         let step = self.report.step("service front: one address for both");
         self.client.apply(FRONTEND).await?;
         let service = self.client.get(&service_key("front")).await?;
-        let address: IpAddr = service.field_value("spec")["clusterIP"]
-            .as_str()
-            .and_then(|address| address.parse().ok())
-            .context("the Service has no address")?;
+        let address = ServiceSpec::new(&service.field_value("spec")).cluster_ip().parse();
+        let address: IpAddr = address.ok().context("the Service has no address")?;
         let front = SocketAddr::new(address, 80);
         let started = Instant::now();
         let mut missing: Vec<&str> = self.apps.iter().map(|app| app.greeting).collect();
@@ -149,19 +150,15 @@ impl DemoSteps {
 
     /// Lets a dormant pod fall asleep, and times its first answer.
     pub async fn dormant(&mut self) -> Result<()> {
-        let (step, key) = (
-            self.report.step("pod dormant-hello: sleep, then a request"),
-            dormant_key(),
-        );
+        let step = self.report.step("pod dormant-hello: sleep, then a request");
+        let key = dormant_key();
         self.client.apply(DORMANT).await?;
-        let is_running = |pod: &sampan_api::Object| pod.field_value("status")["phase"] == "Running";
+        let is_running = |pod: &sampan_api::Object| PodStatus::new(&pod.field_value("status")).phase() == "Running";
         self.client.wait_for(&key, STEP_TIMEOUT, "running", is_running).await?;
         self.client.wait_asleep(&key.name, STEP_TIMEOUT).await?;
         let status = self.client.get(&key).await?.field_value("status");
-        let address: IpAddr = status["podIP"]
-            .as_str()
-            .context("the dormant pod has no address")?
-            .parse()?;
+        let address = PodStatus::new(&status).pod_ip().parse();
+        let address: IpAddr = address.ok().context("the dormant pod has no address")?;
         let started = Instant::now();
         let answer = tokio::time::timeout(STEP_TIMEOUT, get(SocketAddr::new(address, 8080))).await;
         let took = started.elapsed().as_secs_f64() * 1000.0;
@@ -178,7 +175,7 @@ impl DemoSteps {
         let step = self.report.step("job primes: two Wasm pods");
         self.client.apply(PRIMES).await?;
         let key = Key::new("jobs.batch", sampan_api::DEFAULT_NAMESPACE, "primes");
-        let complete = |job: &sampan_api::Object| job.field_value("status")["succeeded"] == 2;
+        let complete = |job: &sampan_api::Object| JobStatus::new(&job.field_value("status")).succeeded() == 2;
         self.client.wait_for(&key, STEP_TIMEOUT, "complete", complete).await?;
         let pods = self.client.list("pods").await?;
         let pod = pods
@@ -205,10 +202,12 @@ impl DemoSteps {
             )
             .await?;
         self.client.activate_plugin("loop", STEP_TIMEOUT).await?;
+
         let app = self.apps.last_mut().context("no deployment is left")?;
         app.replicas += MORE;
         let asked = Instant::now();
         self.client.scale(app.name, app.replicas).await?;
+
         let mut message = String::new();
         let rolled_back = loop {
             let (_, mode, status) = self.client.plugin("loop").await?;
@@ -222,6 +221,7 @@ impl DemoSteps {
             tokio::time::sleep(Duration::from_millis(10)).await;
         };
         let took = asked.elapsed();
+
         self.client.wait_available(app.name, app.replicas, STEP_TIMEOUT).await?;
         let (_, mode, _) = self.client.plugin("scheduler").await?;
         let good = rolled_back && mode == "Active";

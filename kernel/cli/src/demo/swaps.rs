@@ -29,7 +29,8 @@ impl DemoSteps {
     pub async fn swaps(&mut self) -> Result<()> {
         let loads = self.loads();
         until_answered(&loads).await;
-        let (mut slowest, mut idle) = (Duration::ZERO, Vec::new());
+        let mut slowest = Duration::ZERO;
+        let mut idle = Vec::new();
         for swap in 0..SWAPS {
             let policy = if swap % 2 == 0 { "binpack" } else { "scheduler" };
             let step = self
@@ -95,7 +96,10 @@ impl DemoSteps {
     }
 
     fn check_requests(&mut self, loads: Vec<LoadTest>) {
-        let (mut answered, mut failed, mut worst, mut failures) = (0, 0, 0, Vec::new());
+        let mut answered = 0;
+        let mut failed = 0;
+        let mut worst = 0;
+        let mut failures = Vec::new();
         for load in loads {
             let errors = load.stop();
             answered += errors.answered.load(Ordering::Relaxed);

@@ -3,7 +3,12 @@ use crate::{
     ObjectChange, ingress,
     network::{Address, Bounds, NodeBounds, PodKey, Range, ranges_of},
 };
-use sampan_api::{Key, Object, dual_stack::DualStackRange, ingress_references, json::FieldValue, ranges};
+use sampan_api::{
+    Key, Object,
+    dual_stack::DualStackRange,
+    ingress_references, ranges,
+    views::{NodeSpec, NodeStatus, PodSpec, ServiceSpec, ServiceStatus},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -97,17 +102,22 @@ impl ClusterBounds {
 
     fn service(&mut self, key: &Key, service: Option<&Object>) {
         let spec = service.map(|service| service.field_value("spec")).unwrap_or_default();
-        let mut further = addresses(&spec["clusterIPs"]);
+        let spec = ServiceSpec::new(&spec);
+
+        let mut further = addresses(spec.cluster_ips());
         further.retain(|address| !self.service_ranges.iter().any(|range| range.contains(*address)));
         if replaced(&mut self.further, key, further.into_iter().map(alone).collect()) {
             let all = self.service_ranges.iter().chain(self.further.values().flatten());
             self.bounds.service_ranges = all.copied().collect();
         }
+
         // Few Services have external addresses.
-        if replaced(&mut self.external, key, addresses(&spec["externalIPs"])) {
+        if replaced(&mut self.external, key, addresses(spec.external_ips())) {
             self.bounds.external_addresses = self.external.values().flatten().copied().collect();
         }
-        let addresses = service.map(balancer_addresses).unwrap_or_default();
+
+        let balancer = service.filter(|_| spec.type_() == ServiceSpec::TYPE_LOAD_BALANCER);
+        let addresses = balancer.map(balancer_addresses).unwrap_or_default();
         if replaced(&mut self.balancers, key, addresses) {
             let all: BTreeSet<Address> = self.balancers.values().flatten().copied().collect();
             self.bounds.load_balancer_ranges = all.into_iter().map(alone).collect();
@@ -121,7 +131,8 @@ impl ClusterBounds {
         };
         let is_ours = pod.is_some_and(|pod| {
             let spec = pod.field_value("spec");
-            spec["nodeName"] == *self.bounds.node && spec["hostNetwork"] != true
+            let spec = PodSpec::new(&spec);
+            spec.node_name() == self.bounds.node && !spec.host_network()
         });
         if is_ours {
             self.bounds.pods.insert(pod_key)
@@ -133,18 +144,17 @@ impl ClusterBounds {
 
 fn node_bounds(node: &Object) -> NodeBounds {
     let spec = node.field_value("spec");
-    let of_list = spec["podCIDRs"].items().iter();
-    let mut pod_ranges: Vec<Range> = of_list.filter_map(|range| Range::parse(range.as_str()?)).collect();
-    let first = spec["podCIDR"].as_str().and_then(Range::parse);
-    if let Some(first) = first.filter(|first| !pod_ranges.contains(first)) {
+    let spec = NodeSpec::new(&spec);
+    let mut pod_ranges = Vec::from_iter(spec.pod_cidrs().iter().filter_map(Range::parse));
+    if let Some(first) = Range::parse(spec.pod_cidr()).filter(|first| !pod_ranges.contains(first)) {
         pod_ranges.push(first);
     }
+
     let status = node.field_value("status");
-    let addresses = status["addresses"].items().iter();
-    let addresses = addresses.filter_map(|address| address["address"].as_str()?.parse::<IpAddr>().ok());
+    let reported = NodeStatus::new(&status).addresses().iter();
     NodeBounds {
         pod_ranges,
-        addresses: addresses.map(Address::from).collect(),
+        addresses: addresses(reported.map(|one| one.address())),
     }
 }
 
@@ -168,17 +178,14 @@ fn alone(address: Address) -> Range {
 
 /// Returns the addresses in a load balancer's status.
 fn balancer_addresses(service: &Object) -> Vec<Address> {
-    if service.field_value("spec")["type"] != "LoadBalancer" {
-        return Vec::new();
-    }
     let status = service.field_value("status");
-    let ingress = status["loadBalancer"]["ingress"].items().iter();
-    let addresses = ingress.filter_map(|one| one["ip"].as_str()?.parse::<IpAddr>().ok());
-    addresses.map(Address::from).collect()
+    let ingress = ServiceStatus::new(&status).load_balancer().ingress();
+    addresses(ingress.iter().map(|one| one.ip()))
 }
 
-fn addresses(list: &serde_json::Value) -> Vec<Address> {
-    let addresses = list.strings().filter_map(|text| text.parse::<IpAddr>().ok());
+/// Returns those of the texts that are IP addresses.
+fn addresses<'a>(texts: impl IntoIterator<Item = &'a str>) -> Vec<Address> {
+    let addresses = texts.into_iter().filter_map(|text| text.parse::<IpAddr>().ok());
     addresses.map(Address::from).collect()
 }
 

@@ -46,10 +46,12 @@ pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitC
         }
         Source::Snapshot(_) => None,
     };
+
     let mut policies = vec![policy(&args.policy, args.plugin_config.as_deref(), recording)?];
     if let Some(other) = &args.against {
         policies.push(policy(other, args.against_config.as_deref(), recording)?);
     }
+
     let [first, rest @ ..] = policies.as_mut_slice() else {
         return Ok(ExitCode::FAILURE);
     };
@@ -61,6 +63,7 @@ pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitC
         // The same plugin with two configs gets two names.
         other.name = format!("{}-{}", other.name, number + 2);
     }
+
     let mut replayed = Vec::new();
     if let Some(recording) = recording {
         for policy in &policies {
@@ -68,12 +71,14 @@ pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitC
             replayed.push(Replayed { policy, compared });
         }
     }
+
     let scenario = match (&source, replayed.first()) {
         (Source::Snapshot(scenario), _) => &**scenario,
         (Source::Recording(_), Some(replayed)) => &replayed.compared.scenario,
         (Source::Recording(_), None) => return Ok(ExitCode::FAILURE),
     };
     let report = ReplayReport::new(scenario, &policies, recording)?;
+
     match args.output.clone().unwrap_or_default() {
         Format::Json => println!("{}", pretty(&report.value(args, recording, &replayed))),
         Format::Yaml => print!(
@@ -85,6 +90,7 @@ pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitC
         }
         _ => bail!("unsupported output format: use wide, json or yaml"),
     }
+
     let differs = replayed.iter().any(|one| !one.compared.all_the_same());
     Ok(if args.check && differs {
         ExitCode::FAILURE

@@ -102,7 +102,8 @@ fn test_on_objects(args: &TestArgs, world: World, loaded: &Loaded) -> Result<()>
 
 /// Prints the answers of a run, and compares them with those of another.
 fn run_twice(args: &TestArgs, loaded: &Loaded, once: impl Fn(&mut Transcript) -> Result<()>) -> Result<()> {
-    let (mut first, mut second) = (Transcript::default(), Transcript::default());
+    let mut first = Transcript::default();
+    let mut second = Transcript::default();
     let ended = once(&mut first);
     first
         .answers
@@ -209,7 +210,8 @@ fn words(report: &Report) -> String {
 
 /// Fails with the first line in which two sets of decisions differ.
 fn compare(expected: &str, found: &str) -> Result<()> {
-    let (mut expected, mut found) = (expected.lines(), found.lines());
+    let mut expected = expected.lines();
+    let mut found = found.lines();
     for number in 1.. {
         match (expected.next(), found.next()) {
             (None, None) => break,

@@ -21,6 +21,7 @@ pub fn unbundle(bytes: &[u8]) -> Result<Option<Vec<u8>>, AdaptError> {
     if !is_gzip(bytes) {
         return Ok(None);
     }
+
     let refused = |reason: String| AdaptError::Bundle(io::Error::other(reason));
     let mut archive = Vec::new();
     flate2::read::GzDecoder::new(bytes)
@@ -29,7 +30,9 @@ pub fn unbundle(bytes: &[u8]) -> Result<Option<Vec<u8>>, AdaptError> {
     if archive.len() > MAX_ARCHIVE {
         return Err(refused(format!("it unpacks to more than {} MiB", MAX_ARCHIVE >> 20)));
     }
-    let (mut module, mut data) = (None, None);
+
+    let mut module = None;
+    let mut data = None;
     for entry in tar::Archive::new(&archive[..]).entries()? {
         let mut entry = entry?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
@@ -50,9 +53,11 @@ pub fn unbundle(bytes: &[u8]) -> Result<Option<Vec<u8>>, AdaptError> {
         };
         entry.read_to_end(content.insert(Vec::new()))?;
     }
+
     let mut module = module.ok_or_else(|| refused("it has no policy.wasm".to_owned()))?;
     if let Some(data) = data {
-        let (name, data) = (DATA_SECTION.into(), data.into());
+        let name = DATA_SECTION.into();
+        let data = data.into();
         CustomSection { name, data }.append_to(&mut module);
     }
     Ok(Some(module))

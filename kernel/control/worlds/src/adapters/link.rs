@@ -50,10 +50,12 @@ impl Resolver<'_> {
     }
 
     fn relocate_adapter(&mut self, metadata: &str) -> Result<Relocation, AdaptError> {
-        let (adapter, policy) = (self.adapter, self.policy);
+        let adapter = self.adapter;
+        let policy = self.policy;
         let mut functions = Vec::new();
         for (index, import) in adapter.imports.iter().enumerate() {
-            let (type_index, wanted) = (adapter.functions[index], adapter.type_of(index));
+            let type_index = adapter.functions[index];
+            let wanted = adapter.type_of(index);
             functions.push(match (import.module, policy.function(import.name)) {
                 ("policy", Some(export)) if policy.type_of(export) == wanted => self.of_policy(export),
                 ("policy", Some(_)) => return Err(AdaptError::Export(import.name.to_owned())),
@@ -73,8 +75,10 @@ impl Resolver<'_> {
     }
 
     fn relocate_policy(&mut self) -> Result<Relocation, AdaptError> {
-        let (adapter, policy) = (self.adapter, self.policy);
-        let (types, mut functions) = (adapter.types.len() as u32, Vec::new());
+        let adapter = self.adapter;
+        let policy = self.policy;
+        let types = adapter.types.len() as u32;
+        let mut functions = Vec::new();
         for (index, import) in policy.imports.iter().enumerate() {
             let wanted = policy.type_of(index);
             let export = adapter
@@ -176,7 +180,8 @@ pub(crate) fn link(adapter: &Module<'_>, policy: &Module<'_>, metadata: &str) ->
         imported: imports.clone().count(),
         generated: Vec::new(),
     };
-    let (mut of_adapter, mut of_policy) = (resolver.relocate_adapter(metadata)?, resolver.relocate_policy()?);
+    let mut of_adapter = resolver.relocate_adapter(metadata)?;
+    let mut of_policy = resolver.relocate_policy()?;
 
     let mut sections = Sections::default();
     for import in imports {

@@ -42,9 +42,11 @@ pub(crate) fn of(policy: &Module<'_>) -> Result<String, AdaptError> {
         let object = serde_json::from_slice::<Map<String, Value>>(policy.custom_section(name).unwrap_or(b"{}"));
         object.map_err(|error| AdaptError::Json(what, error))
     };
+
     let mut metadata = section(SECTION, "metadata")?;
     metadata.retain(|_, value| !value.is_null());
     choice(&metadata, "policyType", &["kubernetes"])?;
+
     let export = match choice(
         &metadata,
         "executionMode",
@@ -66,6 +68,7 @@ pub(crate) fn of(policy: &Module<'_>) -> Result<String, AdaptError> {
     policy
         .function(export)
         .ok_or_else(|| AdaptError::Export(export.to_owned()))?;
+
     if export == REGO {
         // OPA stores each key and string of the rules once, with a NUL after it.
         let uses = |key: &&str| mentions(policy, &format!("\0{key}\0"));

@@ -75,6 +75,7 @@ impl<'a> Module<'a> {
                 _ => {}
             }
         }
+
         let end = |segment: &Data<'_>| u64::from(address(segment).cast_unsigned()) + segment.data.len() as u64;
         let active = module
             .data

@@ -6,6 +6,7 @@ use sampan_api::{
     kinds,
     plugin::access::{Access, AccessVerb},
     rbac::{Action, ResourceAction},
+    views::SubjectAccessReviewSpec,
 };
 use serde_json::Value;
 use std::{cell::Cell, sync::Arc};
@@ -123,27 +124,11 @@ impl Reader {
         check_size(spec.len())?;
         let review: Value =
             serde_json::from_str(spec).map_err(|error| invalid(format!("the access review is not JSON: {error}")))?;
-        let action = match (&review["resourceAttributes"], &review["nonResourceAttributes"]) {
-            (on @ Value::Object(_), Value::Null) => Action::Resource(ResourceAction {
-                verb: on["verb"].text(),
-                group: on["group"].text(),
-                resource: on["resource"].text(),
-                subresource: on["subresource"].text(),
-                namespace: on["namespace"].text(),
-                name: on["name"].text(),
-            }),
-            (Value::Null, on @ Value::Object(_)) => Action::Path {
-                verb: on["verb"].text(),
-                path: on["path"].text(),
-            },
-            _ => {
-                return Err(invalid(
-                    "an access review needs either resourceAttributes or nonResourceAttributes",
-                ));
-            }
-        };
-        let groups: Vec<String> = review["groups"].strings().map(str::to_owned).collect();
-        match review["user"].text() {
+        let review = SubjectAccessReviewSpec::new(&review);
+
+        let action = action(review)?;
+        let groups: Vec<String> = review.groups().json().strings().map(str::to_owned).collect();
+        match review.user() {
             "" if groups.is_empty() => Err(invalid("an access review needs a user or groups")),
             user => Ok(self.cluster.allows(user, groups, &action)),
         }
@@ -182,7 +167,8 @@ impl Reader {
         let json = without_managers(object);
         self.bytes.set(self.bytes.get() + json.len());
         if self.bytes.get() > MAX_READ {
-            let (limit, resource) = (MAX_READ >> 20, &kind.resource);
+            let limit = MAX_READ >> 20;
+            let resource = &kind.resource;
             return Err(ReadError::TooLarge(format!(
                 "the plugin reads more than {limit} MiB in one call: it must select fewer {resource}"
             )));
@@ -200,6 +186,29 @@ pub fn without_managers(mut object: Object) -> String {
 /// Returns an object in JSON. It is always UTF-8, and the strict check of that is the faster one.
 pub fn json_text(object: &Object) -> String {
     String::from_utf8(object.to_json()).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
+}
+
+/// Returns what an access review asks about.
+fn action(review: SubjectAccessReviewSpec<'_>) -> Result<Action<'_>, ReadError> {
+    let on = review.resource_attributes();
+    let on_path = review.non_resource_attributes();
+    match (on.json(), on_path.json()) {
+        (Value::Object(_), Value::Null) => Ok(Action::Resource(ResourceAction {
+            verb: on.verb(),
+            group: on.group(),
+            resource: on.resource(),
+            subresource: on.subresource(),
+            namespace: on.namespace(),
+            name: on.name(),
+        })),
+        (Value::Null, Value::Object(_)) => Ok(Action::Path {
+            verb: on_path.verb(),
+            path: on_path.path(),
+        }),
+        _ => Err(invalid(
+            "an access review needs either resourceAttributes or nonResourceAttributes",
+        )),
+    }
 }
 
 fn stored_kinds() -> impl Iterator<Item = &'static KindInfo> {

@@ -26,7 +26,8 @@ impl Rule {
         let is = |pattern: &str, name: &str| pattern == "*" || pattern == name;
         let names = |pattern: &String| {
             let (whole, below) = split(pattern, '/');
-            let (wanted, found) = (split(whole, '.'), split(resource, '.'));
+            let wanted = split(whole, '.');
+            let found = split(resource, '.');
             (whole == "*" || (is(wanted.0, found.0) && is(wanted.1, found.1))) && is(below, subresource)
         };
         self.operations.contains(&operation) && self.resources.iter().any(names)

@@ -69,7 +69,8 @@ impl AdmissionPlugin {
     }
 
     fn mutate(&mut self, request: &Request) -> Result<AdmissionResponse, CallError> {
-        let (policy, guarded) = (self.0.world.admission.sampan_admission_policy(), &mut self.0.guarded);
+        let policy = self.0.world.admission.sampan_admission_policy();
+        let guarded = &mut self.0.guarded;
         let mut answer = AdmissionResponse::default();
         match guarded.call(|store| policy.call_mutate(store, request))? {
             Ok(None) => {}

@@ -166,7 +166,8 @@ impl Display for EntryKey {
             EntryKey::Frontend(key) => write!(f, "frontend {key}"),
             EntryKey::Peers(name) => write!(f, "peer set {}", name.escape_debug()),
             EntryKey::Rules(pod) => {
-                let (namespace, name) = (pod.namespace.escape_debug(), pod.name.escape_debug());
+                let namespace = pod.namespace.escape_debug();
+                let name = pod.name.escape_debug();
                 write!(f, "rules of pod {namespace}/{name}")
             }
         }

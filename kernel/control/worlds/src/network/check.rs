@@ -68,7 +68,8 @@ fn check_route(route: &Route, bounds: &Bounds) -> Result<(), InvalidAnswer> {
             .get(name)
             .ok_or_else(|| invalid!("there is no node {}", short(name)))
     };
-    let (peer, via) = (known(&route.peer)?, known(&route.via)?);
+    let peer = known(&route.peer)?;
+    let via = known(&route.via)?;
     if route.peer == bounds.node || route.via == bounds.node {
         return Err(invalid!("it leads to this node itself"));
     }
@@ -107,6 +108,7 @@ fn check_frontend(frontend: &Frontend, bounds: &Bounds) -> Result<(), InvalidAns
             scope == Scope::NodePort && bounds.node_ports.contains(&key.port),
         ),
     };
+
     if key.port == 0 {
         return Err(invalid!("port 0 is invalid"));
     }
@@ -122,6 +124,7 @@ fn check_frontend(frontend: &Frontend, bounds: &Bounds) -> Result<(), InvalidAns
             ),
         });
     }
+
     if frontend.service.len() > MAX_NAME_BYTES {
         return Err(invalid!(
             "the Service's name has {} bytes: {MAX_NAME_BYTES} are the limit",
@@ -140,6 +143,7 @@ fn check_frontend(frontend: &Frontend, bounds: &Bounds) -> Result<(), InvalidAns
             frontend.sources.len()
         ));
     }
+
     frontend.sources.iter().try_for_each(|range| check_range(*range))?;
     check_pool(&frontend.inside, family)?;
     frontend.outside.iter().try_for_each(|pool| check_pool(pool, family))

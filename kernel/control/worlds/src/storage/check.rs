@@ -57,6 +57,7 @@ pub fn stage(plan: &StagePlan, current: &Layout, node: &Node, grants: &[String])
         plan.share.is_some() == (current.backing == Backing::Remote),
         "a remote volume needs a share, and no other volume has one",
     )?;
+
     let Some(share) = &plan.share else { return Ok(()) };
     require(node.can_mount, "the node cannot mount")?;
     let (is_granted, grant) = match share {
@@ -81,6 +82,7 @@ pub fn stage(plan: &StagePlan, current: &Layout, node: &Node, grants: &[String])
             (command.is_some(), format!("fuse:/PATH/{}", fuse.program))
         }
     };
+
     is_granted.then_some(()).ok_or_else(|| {
         CallError::Forbidden(format!(
             "its plan was not granted: add {grant} to spec.grants of its Plugin object if it may mount that"

@@ -5,8 +5,8 @@ use super::{
     transcript::Transcript,
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use sampan_api::{Key, json::FieldValue, plugin::access::check_grant};
-use sampan_manifests::manifest::Files;
+use sampan_api::{Key, json::FieldValue, plugin::access::check_grant, views::UserInfo};
+use sampan_manifests::{doc::AnyObject, manifest::Files};
 use sampan_sandbox::Loaded;
 use sampan_worlds::admission::{AdmissionCall, AdmissionPlugin, Context, Operation, Request, Rule, rules};
 use serde_json::{Value, json};
@@ -22,13 +22,16 @@ impl Cases {
     pub fn read(files: &Files, existing: &[String], grants: &[String], loaded: &Loaded) -> Result<Self> {
         grants.iter().try_for_each(|grant| check_grant(grant))?;
         let grants = [grants, &loaded.access_request().cloned().unwrap_or_default().grants].concat();
+
         let mut existing_files = Files::default();
-        (existing_files.filename, existing_files.recursive) = (existing.to_vec(), files.recursive);
+        existing_files.filename = existing.to_vec();
+        existing_files.recursive = files.recursive;
         let existing = existing_files.read()?;
+
         let (reviews, others): (Vec<_>, Vec<_>) = files
             .read()?
             .into_iter()
-            .partition(|one| one.value["kind"] == "AdmissionReview");
+            .partition(|one| AnyObject::new(&one.value).kind() == "AdmissionReview");
         let objects = Arc::new(if files.filename.is_empty() {
             Objects::read(files)?
         } else {
@@ -39,6 +42,7 @@ impl Cases {
         } else {
             Arc::new(objects_of(&existing)?)
         };
+
         let case = |given: &Value, resource: Option<&str>| {
             let (mut request, attributes) = split(completed(given, resource)?)?;
             let key = Key::new("namespaces", "", &request.namespace);
@@ -54,6 +58,7 @@ impl Cases {
             };
             anyhow::Ok((request, context))
         };
+
         let mut cases = Vec::new();
         for (key, object) in &objects.0 {
             cases.push(case(&json!({"object": object.to_value()}), Some(&key.resource))?);
@@ -63,6 +68,7 @@ impl Cases {
         for review in reviews {
             cases.push(case(&review.value["request"], None).with_context(|| review.place("request"))?);
         }
+
         let resources = Vec::from_iter(rules(loaded).iter().flat_map(|rule| rule.resources.clone())).join(", ");
         ensure!(
             cases.iter().any(is_reviewed),
@@ -80,6 +86,7 @@ impl Cases {
                 out.line(&about, "allowed, since no rule matches");
                 continue;
             }
+
             if request.object.is_some() && matching(loaded, &request).any(|rule| rule.mutates) {
                 let mutated = out.call(&about, || {
                     plugin.review(AdmissionCall::Mutate, &request, Some(context.clone()))
@@ -93,6 +100,7 @@ impl Cases {
                     request.object = Some(changed.to_string());
                 }
             }
+
             let verdict = out.call(&about, || {
                 plugin.review(AdmissionCall::Validate, &request, Some(context))
             })?;
@@ -119,24 +127,28 @@ fn completed(given: &Value, resource: Option<&str>) -> Result<Value> {
     let subject = [&given["object"], &given["oldObject"]]
         .into_iter()
         .find(|one| one.is_object());
-    let subject = subject.context("the request has neither an object nor an oldObject")?;
-    let (api_version, kind) = (subject["apiVersion"].text(), subject["kind"].text());
+    let subject = AnyObject::new(subject.context("the request has neither an object nor an oldObject")?);
+    let api_version = subject.api_version();
+    let kind = subject.kind();
+
     let resource = match resource {
         None if given["resource"].is_null() => resource_of(api_version, kind)?.0,
         known => known.unwrap_or_default().to_owned(),
     };
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let name = subject["metadata"]["name"].text();
+    let name = subject.metadata().name();
     let mut request = json!({
         "uid": "00000000-0000-0000-0000-000000000000", "operation": "CREATE", "dryRun": false,
         "kind": {"group": group, "version": version, "kind": kind},
         "resource": {"group": group, "version": version, "resource": resource.split('.').next()}, "subResource": "",
-        "name": name, "namespace": if kind == "Namespace" { name } else { subject["metadata"]["namespace"].text() },
+        "name": name, "namespace": if kind == "Namespace" { name } else { subject.metadata().namespace() },
         "userInfo": {"username": "developer", "groups": ["system:authenticated"]},
     });
+
     for (field, value) in given.entries().filter(|(_, value)| !value.is_null()) {
         request[field] = value.clone();
     }
+
     for (field, source) in [
         ("requestKind", "kind"),
         ("requestResource", "resource"),
@@ -160,12 +172,15 @@ fn split(mut whole: Value) -> Result<(Request, Arc<str>)> {
         "CONNECT" => Operation::Connect,
         other => bail!("\"{other}\" is not an operation: use CREATE, UPDATE, DELETE or CONNECT"),
     };
-    let (named, user) = (&whole["resource"], &whole["userInfo"]);
+
+    let named = &whole["resource"];
     let resource = match named["group"].text() {
         "" => named["resource"].text().to_owned(),
         group => format!("{}.{group}", named["resource"].text()),
     };
     let namespace = whole["namespace"].as_str().filter(|_| resource != "namespaces");
+
+    let user = UserInfo::new(&whole["userInfo"]);
     let request = Request {
         operation,
         resource,
@@ -173,8 +188,8 @@ fn split(mut whole: Value) -> Result<(Request, Arc<str>)> {
         namespace: namespace.unwrap_or_default().to_owned(),
         name: whole["name"].text().to_owned(),
         namespace_labels: Vec::new(),
-        user: user["username"].text().to_owned(),
-        groups: user["groups"].strings().map(str::to_owned).collect(),
+        user: user.username().to_owned(),
+        groups: user.groups().json().strings().map(str::to_owned).collect(),
         dry_run: whole["dryRun"] == true,
         object,
         old_object,

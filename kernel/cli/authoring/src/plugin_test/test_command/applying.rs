@@ -10,7 +10,8 @@ use serde_json::Value;
 
 impl Applier for Objects {
     fn key_of(&self, manifest: &Object) -> Result<Key, ApiError> {
-        let (meta, kind) = (&manifest.metadata, manifest.kind_info().ok());
+        let meta = &manifest.metadata;
+        let kind = manifest.kind_info().ok();
         let guessed = || {
             format!(
                 "{}.{}",

@@ -61,7 +61,8 @@ fn fill_tables<E: TableEntry + Serialize>(
     out: &mut Transcript,
     mut plan: impl FnMut(&[Delta], &mut Tables<E>) -> Result<(), CallError>,
 ) -> Result<()> {
-    let (mut changed, mut gone) = (Vec::new(), Vec::new());
+    let mut changed = Vec::new();
+    let mut gone = Vec::new();
     for (key, object) in watched {
         let key = network::Key {
             resource: key.resource.to_string(),
@@ -74,14 +75,17 @@ fn fill_tables<E: TableEntry + Serialize>(
             json: json_of(object),
         }));
     }
+
     let mut sum = Tables::<E>::default();
     out.call("all objects", || plan(&changed, &mut sum))?;
     let first = sum.clone();
     for entry in first.entries() {
         out.line(entry.key(), serde_json::to_string(entry)?);
     }
+
     out.call("the deletion of all objects", || plan(&gone, &mut sum))?;
     out.line("entries without objects", sum.entries().count());
+
     out.call("all objects after their deletion", || plan(&changed, &mut sum))?;
     let differing: Vec<String> = first.differences(&sum).map(|(key, _)| key.to_string()).collect();
     ensure!(
@@ -102,11 +106,13 @@ pub fn ipam(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<
         prefix: 24,
         reserved: vec![base, base + 1, base + 255],
     };
+
     let mut free: BTreeSet<u32> = (base + 2..base + 255).collect();
     let mut holders: Vec<ipam::Holder> = Vec::new();
     let mut plugin = IpamPlugin::new(loaded)?;
     for (key, object) in objects.of(&["pods"])? {
-        let (about, meta) = (name_of(key), object.metadata.clone());
+        let about = name_of(key);
+        let meta = object.metadata.clone();
         let pod = ipam::Pod {
             namespace: meta.namespace,
             name: meta.name,
@@ -114,9 +120,11 @@ pub fn ipam(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<
             labels: meta.labels.into_iter().collect(),
             annotations: meta.annotations.into_iter().collect(),
         };
+
         plugin = IpamPlugin::new(loaded)?;
         out.call("start", || plugin.start(&me))?;
         out.call("keep", || plugin.keep(&holders))?;
+
         let take = |address: Ipv4Addr| {
             let was_free = free.remove(&u32::from(address));
             was_free
@@ -131,6 +139,7 @@ pub fn ipam(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<
             });
         }
     }
+
     for holder in &holders {
         out.call("release", || plugin.release(&holder.pod.uid))?;
     }

@@ -1,6 +1,6 @@
 //! The objects with which `plugin test` calls a plugin: those of files, or a sample.
 use anyhow::{Context, Result, ensure};
-use sampan_api::{DEFAULT_NAMESPACE, Key, KindInfo, Object};
+use sampan_api::{DEFAULT_NAMESPACE, Key, KindInfo, Object, views::PodSpec};
 use sampan_manifests::manifest::Files;
 use sampan_sandbox::controller::{Applier, Query, SnapshotReader};
 use serde_json::{Value, json};
@@ -39,7 +39,8 @@ impl Objects {
 
     /// Adds an object, with a uid and a revision as if it were stored.
     pub fn insert(&mut self, resource: &str, mut object: Object) {
-        let (meta, number) = (&mut object.metadata, self.0.len() as u64 + 1);
+        let meta = &mut object.metadata;
+        let number = self.0.len() as u64 + 1;
         if meta.uid.is_empty() {
             meta.uid = format!("00000000-0000-0000-0000-{number:012}");
         }
@@ -114,7 +115,7 @@ impl SnapshotReader for Objects {
 
 fn is_selected(query: &Query, key: &Key, object: &Object) -> bool {
     let meta = &object.metadata;
-    let is_on = |node: &str| &*key.resource == "pods" && object.field_value("spec")["nodeName"] == node;
+    let is_on = |node: &str| &*key.resource == "pods" && object.field_value("spec")[PodSpec::NODE_NAME] == node;
     let is_owner = |uid: &str| meta.owner_references.iter().any(|owner| owner.uid == uid);
     (query.resource == "*" || query.resource.as_str() == &*key.resource)
         && query.namespace.as_deref().is_none_or(|name| name == &*key.namespace)
@@ -137,6 +138,7 @@ fn sample() -> Vec<(&'static str, Value)> {
             "status": {"addresses": [{"type": "InternalIP", "address": format!("192.0.2.{n}")}],
                 "conditions": [{"type": "Ready", "status": "True"}]}})
     };
+
     let containers = json!([{"name": "web", "image": "web:1", "ports": [{"containerPort": 8080}]}]);
     let pod = |n: u8| {
         json!({"apiVersion": "v1", "kind": "Pod", "metadata": meta(&format!("web-{n}")),
@@ -144,12 +146,14 @@ fn sample() -> Vec<(&'static str, Value)> {
             "status": {"phase": "Running", "podIP": format!("10.42.{n}.7"),
                 "conditions": [{"type": "Ready", "status": "True"}]}})
     };
+
     let endpoint = |n: u8| json!({"addresses": [format!("10.42.{n}.7")], "nodeName": format!("node-{n}"), "conditions": {"ready": true}});
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
         "metadata": {"name": "shop", "labels": {"team": "sales"}}});
     let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": meta("web"),
         "spec": {"replicas": 2, "selector": {"matchLabels": {"app": "web"}},
             "template": {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": containers}}}});
+
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": meta("web"),
         "spec": {"type": "ClusterIP", "clusterIP": "10.96.0.20", "clusterIPs": ["10.96.0.20"], "selector": {"app": "web"},
             "ports": [{"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}]}});
@@ -159,6 +163,7 @@ fn sample() -> Vec<(&'static str, Value)> {
         "ports": [{"name": "http", "port": 8080, "protocol": "TCP"}]});
     let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": meta("web"),
         "spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}});
+
     let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "standard"},
         "provisioner": "example.com"});
     let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -167,6 +172,7 @@ fn sample() -> Vec<(&'static str, Value)> {
             "versions": [{"name": "v1", "served": true, "storage": true}, {"name": "v2", "served": true}]}});
     let widget =
         json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": meta("blue"), "spec": {"size": 3}});
+
     vec![
         ("nodes", node(1)),
         ("nodes", node(2)),

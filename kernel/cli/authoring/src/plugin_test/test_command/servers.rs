@@ -4,7 +4,8 @@ use super::{
     transcript::Transcript,
 };
 use anyhow::{Result, ensure};
-use sampan_api::{Operation, json::FieldValue, plugin::access::Access};
+use sampan_api::{Operation, plugin::access::Access, views::CustomResourceDefinitionSpec};
+use sampan_manifests::doc::AnyObject;
 use sampan_sandbox::{
     CallError, Loaded,
     controller::{ControllerPlan, Mapping},
@@ -75,32 +76,34 @@ pub fn conversion(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> R
         out.ask(format!("{about} to {to}"), || {
             let converted = plugin.convert(&object.to_string(), to)?;
             let converted = converted.map_err(|why| CallError::Refused(why.0))?;
-            if converted["apiVersion"] != to || converted["kind"] != object["kind"] {
+            let result = AnyObject::new(&converted);
+            if result.api_version() != to || result.kind() != AnyObject::new(object).kind() {
                 return Err(CallError::invalid("the object has another apiVersion or kind"));
             }
             Ok(converted)
         })
     };
+
     for (resource, definition) in objects.of(&[DEFINITIONS])? {
         let spec = definition.field_value("spec");
-        let group = spec["group"].as_str().unwrap_or_default();
-        let names = spec["versions"]
-            .items()
-            .iter()
-            .filter_map(|version| version["name"].as_str());
-        let versions: Vec<String> = names.map(|name| format!("{group}/{name}")).collect();
+        let spec = CustomResourceDefinitionSpec::new(&spec);
+        let versions = spec.versions().iter().filter(|version| !version.name().is_empty());
+        let versions = Vec::from_iter(versions.map(|version| format!("{}/{}", spec.group(), version.name())));
+
         for (key, object) in objects.of(&[&*resource.name])? {
-            let (about, original) = (name_of(key), object.to_value());
+            let about = name_of(key);
+            let original = object.to_value();
             for to in versions.iter().filter(|to| **to != object.api_version) {
                 let Some(there) = convert(out, &about, &original, to)? else {
                     continue;
                 };
                 out.line(format!("{about} to {to}"), &there);
+
                 let Some(mut back) = convert(out, &about, &there, &object.api_version)? else {
                     continue;
                 };
                 // A plugin may keep fields in annotations.
-                back["metadata"] = original["metadata"].clone();
+                back[AnyObject::METADATA] = original[AnyObject::METADATA].clone();
                 ensure!(
                     back == original,
                     "{about} differs after a conversion to {to} and back: {back}"

@@ -31,6 +31,7 @@ fn life_of(loaded: &Loaded, volume: &Volume, grants: &[String], out: &mut Transc
     let Some(layout) = step(out, "create", volume, |request| plugin()?.create(request, None))? else {
         return Ok(());
     };
+
     let is_remote = layout.backing == Backing::Remote;
     let epoch = u64::from(is_remote);
     if is_remote {
@@ -39,10 +40,12 @@ fn life_of(loaded: &Loaded, volume: &Volume, grants: &[String], out: &mut Transc
             plugin()?.attach(request, &layout, epoch)
         })?;
     }
+
     step(out, "stage", volume, |request| {
         plugin()?.stage(request, &layout, epoch, grants)
     })?;
     step(out, "publish", volume, |request| plugin()?.publish(request, &layout))?;
+
     let probe = Probe {
         failure: None,
         read_only: false,
@@ -52,12 +55,14 @@ fn life_of(loaded: &Loaded, volume: &Volume, grants: &[String], out: &mut Transc
     step(out, "health", volume, |request| {
         plugin()?.health(request, &layout, &probe)
     })?;
+
     step(out, "snapshot", volume, |request| plugin()?.snapshot(request, &layout))?;
     let larger = Volume {
         bytes: layout.bytes + GIB,
         ..volume.clone()
     };
     step(out, "expand", &larger, |request| plugin()?.expand(request, &layout))?;
+
     if is_remote {
         step(out, "detach", volume, |request| {
             plugin()?.detach(request, &layout, epoch)
