@@ -11,7 +11,10 @@ pub struct Directive {
 
 /// Returns the words of a line without its comment. Quotes keep blanks and braces in a word, and stay around it.
 fn words(line: &str) -> Vec<String> {
-    let (mut all, mut word, mut is_quoted, mut is_escaped) = (Vec::new(), String::new(), false, false);
+    let mut all = Vec::new();
+    let mut word = String::new();
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for c in line.chars() {
         match c {
             '#' if !is_quoted => break,
@@ -30,7 +33,8 @@ fn words(line: &str) -> Vec<String> {
 
 /// Returns the directives at the top; `None` if the braces do not match.
 pub fn parse(text: &str) -> Option<Vec<Directive>> {
-    let (mut open, mut current) = (Vec::<Directive>::new(), Directive::default());
+    let mut open = Vec::<Directive>::new();
+    let mut current = Directive::default();
     for line in text.trim_start_matches('\u{FEFF}').lines() {
         let mut pending = Vec::new();
         for word in words(line).into_iter().chain(["\n".to_owned()]) {

@@ -57,7 +57,8 @@ impl Store {
     /// # Errors
     /// [`ImageError::Malformed`] for input that an image cannot have, [`ImageError::Io`], [`ImageError::NoSpace`].
     pub async fn build(&self, reference: &Reference, source: BuildSource) -> Result<Image> {
-        let (store, reference) = (self.clone(), reference.clone());
+        let store = self.clone();
+        let reference = reference.clone();
         blocking(move || {
             let mut lease = store.lease();
             let manifest = assemble(&store.inner.blobs, &source, &mut |digest| lease.add(digest))?;
@@ -72,7 +73,8 @@ impl Store {
 /// # Errors
 /// As [`Store::build`].
 pub async fn build_archive(reference: &Reference, source: BuildSource, output: impl AsRef<Path>) -> Result<Digest> {
-    let (reference, output) = (reference.clone(), output.as_ref().to_owned());
+    let reference = reference.clone();
+    let output = output.as_ref().to_owned();
     blocking(move || {
         let parent = output
             .parent()
@@ -145,6 +147,7 @@ fn config_file(config: &ImageConfig, diff_ids: Vec<Digest>) -> Result<ConfigFile
     if !config.workdir.is_empty() && !config.workdir.starts_with('/') {
         return invalid("workdir", &format!("{:?} is not an absolute path", config.workdir));
     }
+
     let mut exposed_ports = BTreeMap::new();
     for port in &config.exposed_ports {
         let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
@@ -153,6 +156,7 @@ fn config_file(config: &ImageConfig, diff_ids: Vec<Digest>) -> Result<ConfigFile
         }
         exposed_ports.insert(format!("{number}/{protocol}"), Value::Object(Map::new()));
     }
+
     let platform = Platform::here();
     Ok(ConfigFile {
         created: Some(EPOCH.to_owned()),

@@ -25,7 +25,8 @@ pub(crate) struct Download<'a> {
 impl Download<'_> {
     /// Completes and stores the blob. Each attempt resumes where the last one stopped, if the registry supports it.
     pub(crate) async fn run(&self, writer: BlobWriter) -> Result<()> {
-        let (mut writer, mut backoff) = (Some(writer), Backoff::default());
+        let mut writer = Some(writer);
+        let mut backoff = Backoff::default();
         let writer = loop {
             let before = writer.as_ref().map_or(0, BlobWriter::written);
             match self.attempt(&mut writer).await {
@@ -48,16 +49,19 @@ impl Download<'_> {
         if let Some(complete) = writer.take_if(|writer| writer.written() == self.blob.size) {
             return Ok(complete);
         }
+
         let offset = writer.as_ref().map_or(0, BlobWriter::written);
         let late = || self.registry.unreachable("it sends too slowly");
         let answer = timeout_at(self.deadline, self.registry.blob(self.blob, offset)).await;
         let (mut response, begins) = answer.map_err(|_| late())??;
+
         let Some(mut taken) = writer.take() else {
             return Err(ImageError::malformed("download", "an earlier write failed").into());
         };
         if begins != offset {
             taken.restart()?;
         }
+
         let mut seen = begins;
         let (chunks, pump) = BlobSink::start(taken);
         let broken = loop {
@@ -81,10 +85,12 @@ impl Download<'_> {
             }
         };
         drop(chunks);
+
         let mut written = pump.finish().await?;
         if seen > self.blob.size {
             written.restart()?;
         }
+
         match broken {
             None if seen < self.blob.size => {
                 *writer = Some(written);

@@ -34,7 +34,8 @@ impl Store {
         for layer in layers {
             let path = self.inner.layer_path(&layer.chain_id);
             if let Some(written) = writes.next().await.transpose()?.flatten() {
-                let (path, below) = (path.clone(), lowers.clone());
+                let path = path.clone();
+                let below = lowers.clone();
                 blocking(move || written.place(path, &below)).await?;
             }
             lowers.insert(0, path);
@@ -44,7 +45,8 @@ impl Store {
 
     /// Returns None if the layer is unpacked already.
     async fn write(&self, layer: &Layer, pull: Option<&Arc<ActivePull>>) -> Result<Option<Written>> {
-        let (path, digest) = (self.inner.layer_path(&layer.chain_id), layer.blob.digest);
+        let path = self.inner.layer_path(&layer.chain_id);
+        let digest = layer.blob.digest;
         if path.is_dir() {
             return Ok(None);
         }
@@ -59,7 +61,8 @@ impl Store {
             Some(pull) => Box::new(BlobReader::new(&self.inner.blobs, &layer.blob, Arc::downgrade(pull))),
             None => Box::new(self.inner.blobs.open_blob(&digest)?),
         };
-        let (inner, layer) = (self.inner.clone(), layer.clone());
+        let inner = self.inner.clone();
+        let layer = layer.clone();
         let written = blocking(move || Written::of(&inner, &layer, source, flight)).await?;
         if let Some(pull) = pull {
             pull.wait_for(digest, Arrival::Verified).await;

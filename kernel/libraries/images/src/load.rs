@@ -36,7 +36,9 @@ impl Store {
     /// [`ImageError::Malformed`] if it is neither kind of archive, [`ImageError::DigestMismatch`] for corrupt content,
     /// [`ImageError::WrongPlatform`].
     pub async fn load(&self, archive: impl AsRef<Path>, name: Option<&Reference>) -> Result<Vec<Image>> {
-        let (store, path, name) = (self.clone(), archive.as_ref().to_owned(), name.cloned());
+        let store = self.clone();
+        let path = archive.as_ref().to_owned();
+        let name = name.cloned();
         blocking(move || {
             let mut load = Load::new(store, path);
             load.gather()?;
@@ -140,7 +142,8 @@ impl Load {
         let (actual, size) = match promised {
             Some(digest) => {
                 lease.add(digest);
-                let (shown, size) = (String::from_utf8_lossy(name), writer.written());
+                let shown = String::from_utf8_lossy(name);
+                let size = writer.written();
                 let expected = Descriptor::new("", digest, size);
                 writer.commit_as(&expected, &format!("{shown} of {}", self.what))?;
                 (digest, size)
@@ -285,6 +288,7 @@ impl Load {
         let (config_digest, config_size) = self.file(&saved.config)?;
         let what = format!("{} of {}", saved.config, self.what);
         let config = ConfigFile::parse(&blobs.document(&config_digest)?, &what)?;
+
         let mut layers = Vec::new();
         for (index, path) in saved.layers.iter().enumerate() {
             let (digest, size) = self.file(path)?;
@@ -309,6 +313,7 @@ impl Load {
                 size,
             ));
         }
+
         let config = Descriptor::new(OCI_CONFIG, config_digest, config_size);
         let manifest = Manifest::new(config, layers, BTreeMap::new());
         let bytes = serde_json::to_vec(&manifest).map_err(|error| self.malformed(error))?;

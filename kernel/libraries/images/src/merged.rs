@@ -20,7 +20,9 @@ const MAX_LINKS: usize = 40;
 pub(crate) fn find(lowers: &[PathBuf], path: &Path) -> io::Result<Option<LocalFile>> {
     let reversed = |path: &Path| path.iter().rev().map(OsString::from).collect::<Vec<_>>();
     let all: Vec<&Path> = lowers.iter().map(PathBuf::as_path).collect();
-    let (mut left, mut links) = (reversed(path), 0);
+    let mut left = reversed(path);
+    let mut links = 0;
+
     // The directories below the root that lead here, each with the layers that make it up.
     let mut walked: Vec<(PathBuf, Vec<&Path>)> = Vec::new();
     while let Some(name) = left.pop() {
@@ -36,6 +38,7 @@ pub(crate) fn find(lowers: &[PathBuf], path: &Path) -> io::Result<Option<LocalFi
             let Some((kind, layers)) = visible(layers, &path)? else {
                 return Ok(None);
             };
+
             if kind.is_dir() {
                 walked.push((path, layers));
             } else if kind.is_symlink() {

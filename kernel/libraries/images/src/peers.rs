@@ -102,7 +102,8 @@ impl<'a> Peers<'a> {
     pub(crate) async fn manifest(&self) -> Option<Vec<u8>> {
         let mut tried = 0;
         while let Some(peer) = self.next(&mut tried).await {
-            let (mut chunks, mut bytes) = ((peer.open)(self.manifest, 0), Vec::new());
+            let mut chunks = (peer.open)(self.manifest, 0);
+            let mut bytes = Vec::new();
             let deadline = Instant::now() + PATIENT_WINDOW;
             let reason = loop {
                 match next_chunk(&mut chunks, deadline).await {
@@ -132,7 +133,8 @@ impl<'a> Peers<'a> {
             self.failed(peer, reason);
             return Ok(());
         }
-        let (blob, what) = (blob.clone(), format!("its blob {}", blob.digest));
+        let what = format!("its blob {}", blob.digest);
+        let blob = blob.clone();
         match blocking(move || writer.commit_as(&blob, &what)).await {
             Err(error @ ImageError::DigestMismatch { .. }) => self.failed(peer, error.to_string()),
             stored => stored?,
@@ -142,7 +144,9 @@ impl<'a> Peers<'a> {
 
     async fn receive(&self, mut chunks: Chunks, mut missing: u64, sink: mpsc::Sender<Bytes>) -> Result<(), String> {
         let (window, least) = self.pace;
-        let (mut deadline, mut in_window, mut needed) = (Instant::now() + window, 0, least);
+        let mut deadline = Instant::now() + window;
+        let mut in_window = 0;
+        let mut needed = least;
         while missing > 0 {
             let chunk = next_chunk(&mut chunks, deadline)
                 .await?

@@ -155,7 +155,8 @@ impl Store {
 impl Pull<'_> {
     /// `failures` of the mirrors are added to an error.
     async fn run(&self, registry: &Registry, failures: &str) -> Result<Image> {
-        let (store, reference) = (self.store, self.reference);
+        let store = self.store;
+        let reference = self.reference;
         let mut share = store.inner.resolutions.join(registry.name(), reference).await;
         let selected = resolve::manifest(store, registry, reference, share.received(), failures).await?;
         share.offer(&selected);
@@ -175,6 +176,7 @@ impl Pull<'_> {
             manifest,
         } = selected;
         let before = self.store.resolve(self.reference);
+
         let mut lease = self.store.lease();
         lease.add(descriptor.digest);
         for blob in manifest.blobs() {
@@ -184,11 +186,13 @@ impl Pull<'_> {
             }
             lease.add(blob.digest);
         }
+
         let active = self.store.begin_pull(self.reference, &manifest);
         self.fetch(sources, &manifest.config, &active).await?;
         if platform::declared(&descriptor).is_none() {
             self.check_platform(&manifest).await?;
         }
+
         // Boxed, because otherwise the compiler cannot prove that the future is `Send`.
         let fetches = Vec::from_iter(
             manifest
@@ -199,7 +203,9 @@ impl Pull<'_> {
         let fetches = stream::iter(fetches).buffer_unordered(self.options.parallel.max(1));
         let unpacking = self.unpack(&manifest, descriptor.digest, &active, &mut lease);
         futures::future::try_join(fetches.try_collect::<()>(), unpacking.map(Ok)).await?;
-        let (store, name) = (self.store.clone(), self.reference.clone());
+
+        let store = self.store.clone();
+        let name = self.reference.clone();
         let login = sources.registry.map(|registry| registry.login);
         let image = blocking(move || {
             store.inner.blobs.put(&bytes)?;
@@ -213,6 +219,7 @@ impl Pull<'_> {
             }
         });
         let image = image.await?;
+
         drop((lease, active));
         (self.report)(Progress::Done { digest: top });
         Ok(image)
@@ -224,7 +231,8 @@ impl Pull<'_> {
         if !self.node.unpacks {
             return;
         }
-        let (blobs, manifest) = (self.store.inner.blobs.clone(), manifest.clone());
+        let blobs = self.store.inner.blobs.clone();
+        let manifest = manifest.clone();
         let layers = blocking(move || crate::store::inspect::Inspected::container_layers(&blobs, &manifest, &digest));
         let layers = layers.await.unwrap_or_default();
         layers.iter().for_each(|layer| lease.add(layer.chain_id));
@@ -243,7 +251,8 @@ impl Pull<'_> {
         if is_wasm || manifest.config.media_type == WASM_CONFIG {
             return Ok(());
         }
-        let (blobs, digest) = (self.store.inner.blobs.clone(), manifest.config.digest);
+        let blobs = self.store.inner.blobs.clone();
+        let digest = manifest.config.digest;
         let what = format!("config of {}", reference.familiar());
         let platform = blocking(move || Ok(ConfigFile::parse(&blobs.document(&digest)?, &what)?.platform())).await?;
         if platform.runs_here() {
@@ -255,21 +264,29 @@ impl Pull<'_> {
 
     /// Fetches a blob unless it is present.
     async fn fetch(&self, sources: &Sources<'_>, blob: &Descriptor, active: &ActivePull) -> Result<()> {
-        let (inner, digest, total) = (&self.store.inner, blob.digest, blob.size);
+        let inner = &self.store.inner;
+        let digest = blob.digest;
+        let total = blob.size;
         let done = |done| (self.report)(Progress::Blob { digest, done, total });
-        let (mut may_start_over, mut peers_tried) = (true, 0);
+
+        let mut may_start_over = true;
+        let mut peers_tried = 0;
         loop {
             let flight = inner.single_flight.enter(digest).await;
             if inner.blobs.has(blob) {
                 break;
             }
+
             done(0);
-            let (blobs, wanted) = (inner.blobs.clone(), blob.clone());
+            let blobs = inner.blobs.clone();
+            let wanted = blob.clone();
             let writer = blocking(move || blobs.resume(&wanted, flight)).await?;
+
             if let Some(peer) = sources.peers.next(&mut peers_tried).await {
                 sources.peers.download(peer, blob, writer).await?;
                 continue;
             }
+
             let registry = sources
                 .registry
                 .ok_or_else(|| sources.peers.not_found(self.reference))?;
@@ -277,6 +294,7 @@ impl Pull<'_> {
             if !is_resumed {
                 active.advance(digest, Arrival::Streaming);
             }
+
             let deadline = Instant::now() + Duration::from_secs(60) + transfer_time(total);
             let download = Download {
                 registry,
@@ -290,6 +308,7 @@ impl Pull<'_> {
                 result => break result?,
             }
         }
+
         active.advance(digest, Arrival::Verified);
         done(total);
         Ok(())

@@ -37,7 +37,8 @@ pub(crate) async fn manifest(
 
 async fn stored(store: &Store, repository: &str, top: Digest) -> Option<Selected> {
     let known = store.resolve(&format!("{repository}@{top}").parse().ok()?)?;
-    let (blobs, digest) = (store.inner.blobs.clone(), known.manifest);
+    let blobs = store.inner.blobs.clone();
+    let digest = known.manifest;
     let bytes = blocking(move || blobs.document(&digest)).await.ok()?;
     let mut descriptor = Descriptor::new(OCI_MANIFEST, digest, bytes.len() as u64);
     descriptor.platform = known

@@ -97,9 +97,11 @@ impl Store {
                 place: "on this node".to_owned(),
             });
         };
+
         let digest = image.manifest;
         let mut lease = self.lease();
         lease.add(digest);
+
         let inner = self.inner.clone();
         let inspected = blocking(move || Inspected::read(&inner.blobs, &digest)).await?;
         match inspected.content {

@@ -209,14 +209,17 @@ impl Store {
     /// # Errors
     /// [`ImageError::NotFound`], [`ImageError::InUse`].
     pub async fn remove(&self, reference: &Reference, used: &HashSet<Digest>) -> Result<Removed> {
-        let (inner, reference, used) = (self.inner.clone(), reference.clone(), used.clone());
+        let inner = self.inner.clone();
+        let reference = reference.clone();
+        let used = used.clone();
         blocking(move || inner.remove(&reference, &used)).await
     }
 
     /// Removes content that neither a name nor a manifest in `used` needs, such as remains of retagged images and
     /// interrupted pulls.
     pub async fn collect(&self, used: &HashSet<Digest>) -> Result<Removed> {
-        let (inner, used) = (self.inner.clone(), used.clone());
+        let inner = self.inner.clone();
+        let used = used.clone();
         blocking(move || inner.collect(&used)).await
     }
 
@@ -235,7 +238,9 @@ impl Store {
     /// # Errors
     /// If the index cannot be written.
     pub async fn forget_pulled(&self, name: &str, used: &HashSet<Digest>) -> Result<()> {
-        let (inner, name, used) = (self.inner.clone(), name.to_owned(), used.clone());
+        let inner = self.inner.clone();
+        let name = name.to_owned();
+        let used = used.clone();
         blocking(move || {
             let mut names = inner.names.lock();
             let is_spare = names
@@ -251,7 +256,8 @@ impl Store {
     /// # Errors
     /// If the index cannot be written.
     pub async fn rename(&self, mut image: Image, to: &Reference) -> Result<Image> {
-        let (inner, former) = (self.inner.clone(), std::mem::replace(&mut image.name, to.to_string()));
+        let inner = self.inner.clone();
+        let former = std::mem::replace(&mut image.name, to.to_string());
         blocking(move || {
             let mut names = inner.names.lock();
             names.put(image.clone())?;

@@ -246,6 +246,7 @@ fn place(
         Whiteout::Opaque(dir) => return tree.make_opaque(&dir).map(|()| true),
         Whiteout::Of(path) => return tree.white_out(&path).map(|()| true),
     }
+
     let unsafe_entry = |reason: &str| ImageError::unsafe_entry(&path.join(), reason);
     match entry.header().entry_type() {
         EntryType::Directory => tree.directory(path, attributes)?,

@@ -41,12 +41,14 @@ pub fn resolve_user(user: &str, lowers: &[PathBuf]) -> Result<ResolvedUser> {
             format!("the image's {file} does not have it: use a number"),
         )
     };
+
     let passwd = read(lowers, "passwd")?;
     let number = parse_id(name)?;
     let entry = passwd.iter().find(|fields| match number {
         Some(number) => field(fields, 2).parse() == Ok(number),
         None => field(fields, 0) == name,
     });
+
     let mut resolved = match (entry, number) {
         (Some(fields), _) => ResolvedUser {
             uid: id_field(fields, 2, "/etc/passwd")?,
@@ -60,6 +62,7 @@ pub fn resolve_user(user: &str, lowers: &[PathBuf]) -> Result<ResolvedUser> {
         },
         (None, None) => return Err(unknown("user", name, "/etc/passwd")),
     };
+
     let login = entry.map(|fields| field(fields, 0).to_owned());
     let groups = read(lowers, "group")?;
     if let Some(group) = group.filter(|group| !group.is_empty()) {
@@ -69,6 +72,7 @@ pub fn resolve_user(user: &str, lowers: &[PathBuf]) -> Result<ResolvedUser> {
             (None, None) => return Err(unknown("group", group, "/etc/group")),
         };
     }
+
     if let Some(login) = login {
         let member = |fields: &&Vec<String>| field(fields, 3).split(',').any(|member| member.trim() == login);
         resolved.additional_gids = groups

@@ -184,7 +184,8 @@ impl<const N: usize> Distribution<N> {
 
 /// Returns the metrics of all statics in Prometheus' text format.
 pub fn text() -> String {
-    let (used, mut exposition) = (USED.lock().clone(), Exposition::default());
+    let used = USED.lock().clone();
+    let mut exposition = Exposition::default();
     for metric in used {
         metric.add_to(&mut exposition);
     }

@@ -62,7 +62,8 @@ impl Page {
 
     /// Adds a histogram. `counts` are not cumulative, and have one more than `bounds` for what is above all.
     pub fn histogram(&mut self, labels: &str, bounds: &[f64], counts: &[u64], sum: f64) {
-        let (mut below, mut bound) = (0_u64, String::new());
+        let mut below = 0_u64;
+        let mut bound = String::new();
         for (index, count) in counts.iter().enumerate() {
             below += count;
             bound.clear();

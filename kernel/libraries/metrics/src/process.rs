@@ -9,16 +9,19 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Adds the series of this process. It leaves out those that it cannot read.
 pub fn add(exposition: &mut Exposition) {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let (stat, status) = (read("/proc/self/stat"), read("/proc/self/status"));
+    let stat = read("/proc/self/stat");
+    let status = read("/proc/self/status");
     let seconds = |field| stat_field(&stat, field).map(|ticks| ticks as f64 / TICKS_PER_SECOND);
     let bytes = |key| number_after(&status, key).map(|kibibytes| Value::Gauge(kibibytes * 1024));
     let boot = number_after(&read("/proc/stat"), "btime ");
+
     // Since Linux 6.2 the size of the directory is the number of its entries, which are slow to list.
     let files = fs::metadata("/proc/self/fd")
         .ok()
         .map(|dir| dir.len())
         .filter(|count| *count > 0);
     let files = files.or_else(|| Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64));
+
     let series = [
         (
             "process_cpu_seconds_total",
@@ -56,6 +59,7 @@ pub fn add(exposition: &mut Exposition) {
             getrlimit(Resource::Nofile).current.map(Value::Gauge),
         ),
     ];
+
     for (name, help, value) in series {
         if let Some(value) = value {
             exposition.add(name, help, Labels::new(), value);

@@ -23,7 +23,8 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Ok(false);
     };
-    let (flags, mode) = (OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    let mode = Mode::empty();
     // The kernel refuses to cross a mount point before it calls the mounted file system.
     let dir = open(parent, flags, mode);
     match dir.and_then(|dir| openat2(dir, name, flags | OFlags::NOFOLLOW, mode, ResolveFlags::NO_XDEV)) {
@@ -68,7 +69,8 @@ pub fn unmount_below(dir: &Path) -> io::Result<()> {
 
 /// Returns the outermost mount points in a tree; `None` if it has more files than `budget`, or cannot be read.
 fn walk(root: &Path, mut budget: usize) -> Option<Vec<PathBuf>> {
-    let (mut points, mut dirs) = (Vec::new(), vec![root.to_owned()]);
+    let mut points = Vec::new();
+    let mut dirs = vec![root.to_owned()];
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(dir).ok()? {
             budget = budget.checked_sub(1)?;

@@ -113,7 +113,8 @@ async fn push_blobs(
     for blob in blobs.into_iter().map(Bytes::from) {
         with_retries(|| registry.put_blob(blob.clone())).await?;
     }
-    let (tag, manifest) = (version_of(image), Bytes::from(manifest));
+    let tag = version_of(image);
+    let manifest = Bytes::from(manifest);
     with_retries(|| registry.put_manifest(&tag, OCI_MANIFEST, manifest.clone())).await?;
     Ok(digest)
 }

@@ -80,7 +80,8 @@ pub(crate) enum Secret {
 
 impl Secret {
     fn of(user: &str, password: &str) -> Self {
-        let (user, password) = (user.to_owned(), password.to_owned());
+        let user = user.to_owned();
+        let password = password.to_owned();
         if user == TOKEN_USER {
             Self::Identity(password)
         } else {
@@ -237,7 +238,8 @@ async fn find_provided(
     file: Option<PathBuf>,
     image: &Reference,
 ) -> Result<Credentials> {
-    let (mut answers, mut failures) = (Vec::new(), String::new());
+    let mut answers = Vec::new();
+    let mut failures = String::new();
     for provider in providers {
         let name = provider.name();
         match provider.find(image, account).await {

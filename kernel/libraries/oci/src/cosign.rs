@@ -73,7 +73,8 @@ pub(crate) fn payload_approves(payload: &[u8], signature: &str, manifest: Digest
         return false;
     }
     let payload: Value = serde_json::from_slice(payload).unwrap_or_default();
-    let (critical, manifest) = (&payload["critical"], manifest.to_string());
+    let critical = &payload["critical"];
+    let manifest = manifest.to_string();
     // cosign writes the first spelling, and its specification has the second.
     let fields = ["docker-manifest-digest", "Docker-manifest-digest"];
     critical["type"] == SIMPLE_SIGNING_TYPE && fields.iter().any(|field| critical["image"][*field] == manifest)
@@ -93,7 +94,8 @@ pub(crate) fn bundle_approves(bundle: &[u8], manifest: Digest, keys: &[PublicKey
         return false;
     }
     let statement: Value = serde_json::from_slice(&payload).unwrap_or_default();
-    let (mut subjects, hex) = (statement["subject"].as_array().into_iter().flatten(), manifest.hex());
+    let mut subjects = statement["subject"].as_array().into_iter().flatten();
+    let hex = manifest.hex();
     statement["predicateType"] == SIGN_PREDICATE && subjects.any(|subject| subject["digest"]["sha256"] == hex)
 }
 

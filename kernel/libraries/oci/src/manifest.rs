@@ -196,6 +196,7 @@ impl Document {
                 "push the image again with a tool that writes OCI or Docker schema 2 manifests",
             ));
         }
+
         if is_index_type(&sketch.media_type) || (sketch.media_type.is_empty() && sketch.manifests.is_some()) {
             let index: Index = serde_json::from_slice(bytes).map_err(|error| malformed(not_json(&error)))?;
             if index.manifests.len() > MAX_ENTRIES {
@@ -206,6 +207,7 @@ impl Document {
             }
             return Ok(Self::Index(index));
         }
+
         let known = ["", OCI_MANIFEST, DOCKER_MANIFEST];
         if !known.contains(&sketch.media_type.as_str()) {
             return Err(malformed(format!(
@@ -213,6 +215,7 @@ impl Document {
                 sketch.media_type
             )));
         }
+
         let manifest: Manifest = serde_json::from_slice(bytes).map_err(|error| malformed(not_json(&error)))?;
         let limit = manifest.spin_lock().map_or(MAX_LAYERS, |_| MAX_SPIN_LAYERS);
         if manifest.layers.len() > limit {

@@ -72,12 +72,14 @@ pub fn select<'a>(index: &'a Index, image: &Reference) -> Result<&'a Descriptor>
             .map(Platform::from)
             .filter(|p| p.os != "unknown")
     };
+
     let here = Platform::here();
     let native = index
         .manifests
         .iter()
         .filter(|entry| described(entry).is_some_and(|platform| platform == here));
     let native = native.min_by_key(|entry| is_special(entry));
+
     let first = |fits: fn(&Platform) -> bool| {
         index
             .manifests
@@ -88,12 +90,14 @@ pub fn select<'a>(index: &'a Index, image: &Reference) -> Result<&'a Descriptor>
     if let Some(found) = native.or_else(other) {
         return Ok(found);
     }
+
     // A single entry without a platform: its config names it.
     if let [only] = index.manifests.as_slice()
         && only.platform.is_none()
     {
         return Ok(only);
     }
+
     let mut available: Vec<String> = index
         .manifests
         .iter()

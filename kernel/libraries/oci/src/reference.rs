@@ -88,6 +88,7 @@ impl FromStr for Reference {
             name: name.chars().take(MAX_NAME).collect(),
             reason: reason.to_owned(),
         };
+
         if name.len() > MAX_NAME {
             return Err(invalid("it is longer than 1024 characters"));
         }
@@ -97,6 +98,7 @@ impl FromStr for Reference {
         if name.contains("://") {
             return Err(invalid("write it without a scheme, as registry/repository:tag"));
         }
+
         let (rest, digest) = name
             .split_once('@')
             .map_or((name, None), |(rest, digest)| (rest, Some(digest)));
@@ -106,6 +108,7 @@ impl FromStr for Reference {
             ));
         };
         let (path, tag) = grammar::split_tag(rest).ok_or_else(|| invalid(reason(name, rest)))?;
+
         let (registry, path) = match path.split_once('/') {
             Some((DEFAULT_HOST, path)) => (DEFAULT_REGISTRY, path),
             Some((first, path)) if first.contains(['.', ':']) || first == "localhost" => (first, path),
@@ -116,6 +119,7 @@ impl FromStr for Reference {
         if repository.len() > MAX_REPOSITORY {
             return Err(invalid("the repository is longer than 255 characters"));
         }
+
         Ok(Self {
             registry: registry.to_owned(),
             repository,

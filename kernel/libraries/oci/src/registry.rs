@@ -73,7 +73,8 @@ impl Registry {
     /// Determines whether the registry uses TLS.
     pub async fn connect(image: &Reference, options: &PullOptions) -> Result<Self> {
         let credentials = options.auth.find(image).await?;
-        let (host, client) = (image.host(), transport::client(options).await?);
+        let host = image.host();
+        let client = transport::client(options).await?;
         let is_listed = |plain: &String| plain == host || plain == image.registry();
         let plain = options.plain_http.iter().any(is_listed)
             || (image.is_loopback() && transport::speaks_plain_http(&client, host).await);
@@ -134,7 +135,8 @@ impl Registry {
             && expected != actual
         {
             let what = format!("{what} in registry {}", self.name());
-            let (expected, actual) = (expected.to_string(), actual.to_string());
+            let expected = expected.to_string();
+            let actual = actual.to_string();
             return Err(ImageError::DigestMismatch { what, expected, actual }.into());
         }
         Ok((body, actual))
@@ -195,12 +197,14 @@ impl Registry {
         let own = Url::parse(&self.base).ok().map(|base| base.origin());
         let mut url =
             Url::parse(url).map_err(|error| self.unreachable(&format!("its address is not a URL: {error}")))?;
+
         if let Some(original) = &self.original
             && !url.query_pairs().any(|(key, _)| key == "ns")
         {
             let others = url.query().map(|query| format!("{query}&")).unwrap_or_default();
             url.set_query(Some(&format!("{others}ns={original}")));
         }
+
         let mut answered = Vec::new();
         loop {
             let sent = self.authorizations.lock().await.clone();
@@ -217,10 +221,12 @@ impl Registry {
                     None => request,
                 }
             };
+
             let response = self.follow(url.clone(), request_for).await?;
             if response.status().is_success() {
                 return Ok(response);
             }
+
             let origin = response.url().origin();
             let withheld =
                 (Some(&origin) != own.as_ref()).then(|| Credentials::withheld_from(&origin.ascii_serialization()));
@@ -244,7 +250,8 @@ impl Registry {
         credentials: &Credentials,
         stale: Option<&HeaderValue>,
     ) -> Result<bool, RequestFailure> {
-        let (mut current, origin) = (self.authorizations.lock().await, response.url().origin());
+        let mut current = self.authorizations.lock().await;
+        let origin = response.url().origin();
         if current.get(&origin) != stale {
             // Another request has authenticated meanwhile.
             return Ok(current.contains_key(&origin));
@@ -292,15 +299,18 @@ impl Registry {
         let own = format!("repository:{}:{}", self.image.repository(), self.actions);
         let mut scopes = vec![own.as_str()];
         scopes.extend(asked.split_whitespace().filter(|scope| *scope != own));
+
         // A form has the scopes in one field, a query in one each.
         let has_identity = matches!(credentials.secret, Some(Secret::Identity(_)));
         let joined = scopes.join(" ");
         let scopes = if has_identity { vec![joined.as_str()] } else { scopes };
+
         let mut wanted: Vec<(&str, &str)> = service.map(|service| ("service", service)).into_iter().collect();
         wanted.extend(scopes.into_iter().map(|scope| ("scope", scope)));
         if !has_identity {
             realm.query_pairs_mut().extend_pairs(&wanted);
         }
+
         let origin = realm.origin();
         let request_for = |url: &Url| {
             let secret = credentials.secret.as_ref().filter(|_| url.origin() == origin);
@@ -310,7 +320,8 @@ impl Registry {
             let response = self.follow(realm, request_for).await?;
             // OAuth 2 answers an expired token with 400 (RFC 6749, 5.2).
             if response.status() == StatusCode::BAD_REQUEST && has_identity {
-                let (status, headers) = (StatusCode::UNAUTHORIZED, response.headers());
+                let status = StatusCode::UNAUTHORIZED;
+                let headers = response.headers();
                 return Err(failure::of_status(&self.image, credentials, status, headers, &[]));
             }
             if !response.status().is_success() {
@@ -319,11 +330,13 @@ impl Registry {
             self.body(response, MAX_RESPONSE, "the answer of the token service")
                 .await
         };
+
         let late = |_| {
             self.unreachable("its token service takes too long to respond")
                 .transient()
         };
         let body = timeout(DOCUMENT_TIMEOUT, answer).await.map_err(late)??;
+
         let token =
             challenge::token_of(&body).ok_or_else(|| self.malformed_token_service("its answer has no token"))?;
         Ok(challenge::bearer(&token).ok_or_else(|| self.malformed_token_service("its token is not text"))?)
@@ -365,7 +378,9 @@ impl Registry {
     }
 
     async fn refusal(&self, response: Response, credentials: &Credentials) -> RequestFailure {
-        let (status, headers, url) = (response.status(), response.headers().clone(), response.url().clone());
+        let status = response.status();
+        let headers = response.headers().clone();
+        let url = response.url().clone();
         let body = timeout(CONNECT_TIMEOUT, self.body(response, MAX_RESPONSE, "error")).await;
         let body = body.ok().and_then(Result::ok).unwrap_or_default();
         let failure = failure::of_status(&self.image, credentials, status, &headers, &body);

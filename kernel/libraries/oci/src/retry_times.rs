@@ -19,7 +19,8 @@ pub struct RetryTimes(Arc<Mutex<HashMap<Caller, Instant>>>);
 
 impl RetryTimes {
     pub(crate) fn delay(&self, caller: Caller, delay: Duration) {
-        let (mut times, now) = (self.0.lock(), Instant::now());
+        let mut times = self.0.lock();
+        let now = Instant::now();
         times.retain(|_, time| *time > now);
         let time = times.entry(caller).or_insert(now);
         *time = (now + delay.min(MAX_DELAY)).max(*time);

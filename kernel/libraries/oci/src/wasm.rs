@@ -78,6 +78,7 @@ fn outline(bytes: &[u8], path: &Path) -> Result<Outline> {
     if !bytes.starts_with(b"\0asm") {
         return Err(malformed("neither a WebAssembly component nor a module".to_owned()));
     }
+
     let mut interfaces: Option<Interfaces> = None;
     // Only the outermost module or component counts.
     let mut depth = 0;
@@ -106,6 +107,7 @@ fn outline(bytes: &[u8], path: &Path) -> Result<Outline> {
             _ => {}
         }
     }
+
     if interfaces
         .as_ref()
         .is_some_and(|found| found.imports.len() + found.exports.len() > MAX_NAMES)

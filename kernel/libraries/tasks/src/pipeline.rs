@@ -28,7 +28,8 @@ pub fn run<T: Send, U: Send, P, E: Send>(
     let named = |name: &str| Builder::new().name(name.to_owned());
     let transform = &transform;
     thread::scope(|scope| {
-        let (mut inputs, mut outputs) = (Vec::new(), Vec::new());
+        let mut inputs = Vec::new();
+        let mut outputs = Vec::new();
         for _ in 0..workers {
             let (input, items) = sync_channel::<T>(QUEUE_CAPACITY);
             let (results, output) = sync_channel::<U>(QUEUE_CAPACITY);

@@ -76,14 +76,17 @@ impl Certificate {
                 "it has {bytes} bytes, more than the limit of {MAX_CERTIFICATE}"
             )));
         }
+
         let unreadable = |error: &dyn std::fmt::Display| InvalidCertificate(error.to_string());
         let (_, parsed) = X509Certificate::from_der(der).map_err(|error| unreadable(&error))?;
         let time = |time: x509_parser::time::ASN1Time| {
             Timestamp::from_second(time.timestamp()).map_err(|error| unreadable(&error))
         };
+
         let mut names = Vec::new();
         let mut addresses = Vec::new();
-        let (mut lineage, mut is_for_overlay) = (None, false);
+        let mut lineage = None;
+        let mut is_for_overlay = false;
         let alternatives = parsed.subject_alternative_name().ok().flatten();
         for name in alternatives
             .iter()
@@ -98,6 +101,7 @@ impl Certificate {
                 _ => {}
             }
         }
+
         let serial: Vec<String> = parsed.raw_serial().iter().map(|byte| format!("{byte:02x}")).collect();
         Ok(Certificate {
             user: common_names(parsed.subject()),

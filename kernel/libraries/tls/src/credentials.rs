@@ -113,7 +113,8 @@ impl Credentials {
     /// # Errors
     /// None that [`Credentials::replace`] has not returned before.
     pub fn set_cross_signed(&self, pem: &str) -> Result<(), CredentialsError> {
-        let (links, mut shown) = (Certificate::all_of_pem(pem), self.shown.write());
+        let links = Certificate::all_of_pem(pem);
+        let mut shown = self.shown.write();
         *shown = Arc::new(CurrentCertificate::new(
             &self.pair.borrow(),
             &links,

@@ -38,7 +38,8 @@ pub async fn keep_stored<T>(
 ) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
-        let (file, next) = (path.clone(), text());
+        let file = path.clone();
+        let next = text();
         if next == stored {
             continue;
         }
@@ -81,7 +82,8 @@ pub fn read_small(path: &Path, limit: u64) -> io::Result<Option<String>> {
 /// # Errors
 /// I/O. The pair that was there before remains then.
 pub fn write_pair(path: &Path, pair: &KeyPair) -> io::Result<()> {
-    let (key, certificate) = (pair.key_pem.trim_end(), pair.cert_pem.trim_end());
+    let key = pair.key_pem.trim_end();
+    let certificate = pair.cert_pem.trim_end();
     write_private(path, format!("{key}\n{certificate}\n").as_bytes())
 }
 

@@ -98,8 +98,10 @@ impl<S: Stream<Item = TcpStream> + Unpin> Stream for TlsIncoming<S> {
         while this.under_way.len() < MAX_CONCURRENT {
             match Pin::new(&mut this.incoming).poll_next(context) {
                 Poll::Ready(Some(stream)) => {
-                    let (acceptor, anonymous) = (this.acceptor.clone(), this.anonymous.clone());
-                    let (credentials, admits_revoked) = (this.credentials.clone(), this.admits_revoked);
+                    let acceptor = this.acceptor.clone();
+                    let anonymous = this.anonymous.clone();
+                    let credentials = this.credentials.clone();
+                    let admits_revoked = this.admits_revoked;
                     this.under_way.spawn(async move {
                         let mut stream = handshake(acceptor, anonymous, stream).await?;
                         let (socket, session) = stream.get_mut();

@@ -133,7 +133,8 @@ impl Proxy {
             if proxy.scheme_str() != Some("http") {
                 return Err(io::Error::other("only a proxy with http:// is supported"));
             }
-            let (host, port) = (proxy.host().unwrap_or_default(), proxy.port_u16().unwrap_or(80));
+            let host = proxy.host().unwrap_or_default();
+            let port = proxy.port_u16().unwrap_or(80);
             connect_directly(host, port).await.map(TokioIo::new)
         };
         self.tunnel(host, port, connect).await
@@ -205,7 +206,8 @@ async fn connect_directly(host: &str, port: u16) -> io::Result<TcpStream> {
 }
 
 async fn connect_to_proxy(proxy: Uri) -> io::Result<TokioIo<Box<dyn ByteStream>>> {
-    let (host, port) = (bare(proxy.host().unwrap_or_default()), proxy.port_u16());
+    let host = bare(proxy.host().unwrap_or_default());
+    let port = proxy.port_u16();
     let stream: Box<dyn ByteStream> = match proxy.scheme_str() {
         Some("http") => Box::new(connect_directly(host, port.unwrap_or(80)).await?),
         Some("https") => {

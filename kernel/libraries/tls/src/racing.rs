@@ -39,13 +39,17 @@ enum Attempt {
 impl RacingDialer {
     async fn connect(self) -> Result<TlsStream<Socket>, DialError> {
         let servers = &self.0.inner;
-        let (left, mut waiting) = (servers.last_tried(), VecDeque::from(servers.next_order()));
-        let (mut unreachable, mut handshake_error) = (none_known(), None::<DialError>);
+        let left = servers.last_tried();
+        let mut waiting = VecDeque::from(servers.next_order());
+        let mut unreachable = none_known();
+        let mut handshake_error = None::<DialError>;
         let mut attempts = JoinSet::new();
+
         loop {
             if let Some(server) = waiting.pop_front() {
                 attempts.spawn(self.clone().attempt(server));
             }
+
             let delay = match waiting.front() {
                 Some(next) if Some(next) != left.as_ref() => ATTEMPT_DELAY,
                 _ => FALLBACK_DELAY,
@@ -57,6 +61,7 @@ impl RacingDialer {
                 Err(_) if is_rejected && waiting.is_empty() => break,
                 Err(_) => continue,
             };
+
             match ended {
                 Attempt::Connected(server, stream) => {
                     servers.continue_after(Some(server));
@@ -67,6 +72,7 @@ impl RacingDialer {
                 Attempt::HandshakeFailed(error) => handshake_error = Some(error),
             }
         }
+
         if let Some(error) = handshake_error {
             return Err(error);
         }

@@ -71,25 +71,31 @@ where
             Some(asked) = asks.0.recv() => Some(asked),
             () = tokio::time::sleep(pause) => None,
         };
+
         if asked.is_none() && !shown.is_due(Timestamp::now()) {
             failures = 0;
             continue;
         }
+
         let renewed = match renew().await {
             Ok(own) => credentials.replace(&own).map_err(RenewalError::from),
             Err(error) => Err(RenewalError::NotIssued(error.to_string())),
         };
+
         let now = Timestamp::now();
         let shown = credentials.certificate();
         match &renewed {
             Ok(()) if shown.is_due(now) => {
                 failures += 1;
-                let (from, until) = (shown.not_before, shown.not_after);
+                let from = shown.not_before;
+                let until = shown.not_after;
                 tracing::warn!(%from, %until, %now, "the new certificate is already due for renewal: check the clocks");
             }
             Ok(()) => {
                 failures = 0;
-                let (user, until, renews) = (&shown.user, shown.not_after, shown.renews());
+                let user = &shown.user;
+                let until = shown.not_after;
+                let renews = shown.renews();
                 tracing::info!(user, %until, %renews, "the certificate was renewed");
             }
             Err(why) => {
@@ -101,6 +107,7 @@ where
                 }
             }
         }
+
         if let Some(answer) = asked {
             // The caller may have gone.
             let _ = answer.send(renewed);

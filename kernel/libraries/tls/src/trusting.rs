@@ -66,7 +66,8 @@ pub fn trusting_names(
     authorities: Vec<CertificateDer<'static>>,
     names: Vec<AlternativeName>,
 ) -> Result<ClientConfig, Error> {
-    let (provider, mut roots) = (provider(), RootCertStore::empty());
+    let provider = provider();
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(authorities.iter().cloned());
     let verifier = Verifier {
         roots,

@@ -27,6 +27,7 @@ impl Config {
             field: field.to_owned(),
             message,
         };
+
         let version = document["apiVersion"].as_str().unwrap_or_default();
         if !matches!(
             version.strip_prefix("apiserver.config.k8s.io/"),
@@ -37,6 +38,7 @@ impl Config {
         if document["kind"] != "TracingConfiguration" {
             return Err(wrong("kind", "must be TracingConfiguration"));
         }
+
         let mut config = Config {
             endpoint: "localhost:4317".to_owned(),
             sampling_rate_per_million: 0,

@@ -24,7 +24,8 @@ pub async fn run(collector: String, resource: otlp::Resource, mut queue: mpsc::R
         return tracing::warn!(collector, "cannot export traces: the address is not valid");
     };
     let mut client = Grpc::new(endpoint.connect_timeout(TIMEOUT).connect_lazy());
-    let (mut batch, mut is_failing) = (Vec::new(), false);
+    let mut batch = Vec::new();
+    let mut is_failing = false;
     while let count @ 1.. = queue.recv_many(&mut batch, MAX_BATCH).await {
         let scope_spans = vec![otlp::ScopeSpans {
             spans: std::mem::take(&mut batch),

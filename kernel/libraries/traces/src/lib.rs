@@ -101,7 +101,10 @@ fn parse_traceparent(text: &str) -> Option<(u128, u64, bool)> {
             |part: &&str| part.len() == digits && part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         u128::from_str_radix(parts.next().filter(is_hex)?, 16).ok()
     };
-    let (version, trace, span, flags) = (number(2)?, number(32)?, number(16)?, number(2)?);
+    let version = number(2)?;
+    let trace = number(32)?;
+    let span = number(16)?;
+    let flags = number(2)?;
     let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
     is_valid.then_some((trace, span as u64, flags & 1 == 1))
 }

@@ -53,7 +53,8 @@ pub fn serve(endpoint: &str, path: &str, query: &str, checks: Vec<Check>) -> Opt
 fn report(endpoint: &str, query: &str, checks: &[Check]) -> Result<String, String> {
     let query = form_urlencoded::parse(query.as_bytes());
     let all = |wanted: &'static str| query.filter(move |(name, _)| name == wanted).map(|(_, value)| value);
-    let (mut text, mut has_failed) = (String::new(), false);
+    let mut text = String::new();
+    let mut has_failed = false;
     for (name, problem) in checks {
         text += &match problem {
             _ if all("exclude").any(|excluded| excluded == *name) => format!("[+]{name} excluded: ok\n"),

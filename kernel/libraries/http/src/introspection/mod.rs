@@ -12,7 +12,9 @@ const PLAIN: &str = "text/plain; charset=utf-8";
 /// Answers `/statusz`.
 pub fn status(component: &str, uptime: Duration, version: &str, paths: &[&str], headers: &HeaderMap) -> TextResponse {
     let started = format!("{:.0}", Timestamp::now().checked_sub(uptime).unwrap_or_default());
-    let (seconds, version, listed) = (uptime.as_secs(), version.trim_start_matches('v'), paths.join(" "));
+    let seconds = uptime.as_secs();
+    let version = version.trim_start_matches('v');
+    let listed = paths.join(" ");
     let lines = format!("Started: {started}\nUp: {seconds} sec\nBinary version: {version}\nPaths: {listed}\n");
     let fields = json!({"startTime": started, "uptimeSeconds": seconds, "binaryVersion": version, "paths": paths});
     page(component, "Statusz", fields, &lines, headers)

@@ -49,7 +49,8 @@ impl Store {
     /// # Errors
     /// [`ImageError::NotFound`], [`ImageError::Unsupported`] for a Wasm image.
     pub async fn base_image(&self, reference: &Reference) -> Result<BaseImage> {
-        let (store, reference) = (self.clone(), reference.clone());
+        let store = self.clone();
+        let reference = reference.clone();
         blocking(move || read(&store, &reference)).await
     }
 }
@@ -60,6 +61,7 @@ fn read(store: &Store, reference: &Reference) -> Result<BaseImage> {
         image: name.clone(),
         place: "in the store".to_owned(),
     })?;
+
     let blobs = &store.inner.blobs;
     let inspected = Inspected::read(blobs, &image.manifest)?;
     let document = blobs.document(&inspected.manifest.config.digest)?;
@@ -68,7 +70,9 @@ fn read(store: &Store, reference: &Reference) -> Result<BaseImage> {
         let reason = "it is a Wasm module, which has no root filesystem";
         return Err(ImageError::unsupported(format!("building on {name}"), reason));
     };
-    let (mut files, mut kept) = (Files::new(), Vec::with_capacity(layers.len()));
+
+    let mut files = Files::new();
+    let mut kept = Vec::with_capacity(layers.len());
     for layer in layers {
         let path = blobs.path(&layer.blob.digest);
         let file = LocalFile {
@@ -83,6 +87,7 @@ fn read(store: &Store, reference: &Reference) -> Result<BaseImage> {
             file,
         });
     }
+
     Ok(BaseImage {
         config: *config,
         shell: docker.shell,

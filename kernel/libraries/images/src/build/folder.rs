@@ -96,7 +96,8 @@ fn add_children(layer: &mut Layer, folder: &Path, within: &Path, depth: usize) -
     names.sort_unstable();
     names.retain(|name| !name.as_bytes().starts_with(TEMPORARY_PREFIX.as_bytes()));
     for name in names {
-        let (path, inner) = (here.join(&name), within.join(&name));
+        let path = here.join(&name);
+        let inner = within.join(&name);
         check_name(&name, &path)?;
         let is_folder = add(layer, folder, &inner)?;
         if is_folder {

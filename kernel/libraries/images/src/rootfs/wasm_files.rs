@@ -56,11 +56,13 @@ pub(super) fn write_layers(blobs: &Blobs, layers: &[Descriptor], module: Option<
         };
         unpack::merge(&file, &format!("layer {}", layer.digest), &mut files)?;
     }
+
     if files.contains_key(Path::new("spin.toml")) {
         let reason = "its routes and variables would not apply: publish it with `spin registry push`";
         return Err(ImageError::unsupported("a Spin application with a spin.toml", reason));
     }
     files.retain(|path, entry| Some(path.as_path()) != module && !matches!(entry.kind, FileKind::Device { .. }));
+
     // The parents of an entry are directories of `files`, so no path leads through a link.
     let mut contents: HashMap<&FileContent, PathBuf> = HashMap::new();
     let mut hard_links = Vec::new();
@@ -77,6 +79,7 @@ pub(super) fn write_layers(blobs: &Blobs, layers: &[Descriptor], module: Option<
             FileKind::Device { .. } => {}
         }
     }
+
     unpack::extract(&contents)?;
     for (first, place) in hard_links {
         fs::hard_link(first, &place).map_err(|error| ImageError::io("creating", &place, error))?;
@@ -146,7 +149,8 @@ fn gather(blobs: &Blobs, application: &Application, layers: &[Descriptor], dir: 
         let what = format!("layer {}", layer.digest);
         unpack::each_item(blobs.open_blob(&layer.digest)?, &what, &mut |_, item| {
             if let Item::File(content) = item {
-                let (next, mut content) = (dir.join("next"), HashingReader::new(content));
+                let next = dir.join("next");
+                let mut content = HashingReader::new(content);
                 io::copy(&mut content, &mut File::create(&next).map_err(failed)?).map_err(failed)?;
                 let digest = content.finish();
                 if missing.remove(&digest) {

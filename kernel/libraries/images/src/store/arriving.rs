@@ -63,7 +63,8 @@ impl Store {
     /// another repository leads to the layers of a private image. The manifest of a pulled image is withheld: only its
     /// registry may tell the digests of the layers, after it has checked the credentials. Blocks.
     pub fn offer(&self, image: &Reference, digest: Digest) -> Option<BlobReader> {
-        let (blobs, repository) = (&self.inner.blobs, image.name());
+        let blobs = &self.inner.blobs;
+        let repository = image.name();
         // A pull stores its name before it ends, so it is found in one of the two places.
         let pulls = Vec::from_iter(self.inner.pulls.lock().iter().filter_map(Weak::upgrade));
         for pull in pulls.iter().filter(|pull| pull.repository == repository) {
@@ -116,7 +117,8 @@ impl BlobReader {
         if self.offset >= self.blob.size || buffer.is_empty() {
             return Ok(Some(0));
         }
-        let (is_pulling, digest) = (self.pull.strong_count() > 0, self.blob.digest);
+        let is_pulling = self.pull.strong_count() > 0;
+        let digest = self.blob.digest;
         let mut count = self.read_at_offset(buffer)?;
         if count == 0 {
             // The download may have begun another file, or have renamed its file.

@@ -131,6 +131,7 @@ fn content(blobs: &Blobs, manifest: &Manifest, config: ConfigFile, digest: &Dige
         }
         return Ok(Content::Spin(application));
     }
+
     bare.dedup_by_key(|layer| layer.digest);
     let module = match bare.as_slice() {
         [layer] => Module::Blob((*layer).clone()),
@@ -151,6 +152,7 @@ fn content(blobs: &Blobs, manifest: &Manifest, config: ConfigFile, digest: &Dige
             return Err(ImageError::unsupported(what, "compose them into one component"));
         }
     };
+
     Ok(Content::Wasm {
         config: Box::new(config.view()),
         module: Box::new(module),
@@ -204,21 +206,30 @@ fn packed_module(blobs: &Blobs, config: &ConfigFile, layers: &[Layer]) -> Result
     if !may_hold_module(config, layers) {
         return Ok(None);
     }
-    let (platform, runtime, is_lone) = (config.platform(), &config.config, is_lone(layers));
+
+    let platform = config.platform();
+    let runtime = &config.config;
+    let is_lone = is_lone(layers);
     let named = command(config).filter(|command| command.ends_with(".wasm"));
     let wanted = named.map(|command| Path::new("/").join(&runtime.working_dir).join(command));
+
     let mut unnamed = None;
     for layer in layers.iter().rev() {
-        let (mut found, mut last, mut modules, mut others) = (false, Vec::new(), 0, 0);
+        let mut found = false;
+        let mut last = Vec::new();
+        let mut modules = 0;
+        let mut others = 0;
         each_item(blobs, layer, &mut |path, item| {
             if path.ends_with(b".wasm") && matches!(item, Item::File(_)) {
                 found = wanted == Some(Path::new("/").join(OsStr::from_bytes(path)));
-                (last, modules) = (path.to_vec(), modules + 1);
+                last = path.to_vec();
+                modules += 1;
             } else {
                 others += 1;
             }
             Ok(!found && (platform.is_wasm() || wanted.is_some() || others == 0))
         })?;
+
         let module = Module::Packed {
             layer: layer.clone(),
             path: last,
@@ -231,6 +242,7 @@ fn packed_module(blobs: &Blobs, config: &ConfigFile, layers: &[Layer]) -> Result
             unnamed = Some(module);
         }
     }
+
     if unnamed.is_none() && platform.is_wasm() {
         let reason = format!(
             "it is for {platform}, but none of its layers holds one .wasm file: name the module in the entrypoint, or \

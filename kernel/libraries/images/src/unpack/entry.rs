@@ -4,7 +4,7 @@ use std::io::Read;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustix::fs::{Gid, Timespec, Timestamps, Uid};
-use tar::Entry;
+use tar::{Entry, Header, PaxExtension};
 
 use super::{ExtendedAttributes, keeps_attribute, normalize::ATTRIBUTE};
 use crate::error::{ImageError, Result};
@@ -27,63 +27,71 @@ impl Attributes {
     pub(super) fn read<R: Read>(entry: &mut Entry<'_, R>) -> Result<Self> {
         let name = entry.path_bytes().into_owned();
         let bad = |error: std::io::Error| ImageError::unsafe_entry(&name, error.to_string());
-        let header = entry.header();
-        let fields = header.as_old();
-        let number = |parsed: std::io::Result<u64>, field: &[u8]| match parsed {
-            Err(_) if is_blank(field) => Ok(0),
-            parsed => parsed.map_err(bad),
-        };
-        let mut mtime = (i64::try_from(number(header.mtime(), &fields.mtime)?).unwrap_or(0), 0);
-        let mode = number(header.mode().map(u64::from), &fields.mode)?;
-        let mode = u32::try_from(mode & 0o7777).unwrap_or(0);
-        let owner = |parsed: std::io::Result<u64>, field: &[u8]| {
-            let id = number(parsed, field)?;
-            // chown(2) interprets the highest id as "unchanged".
-            u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(|| {
-                ImageError::unsafe_entry(&name, format!("its owner {id} is not a valid user or group number"))
-            })
-        };
-        let (uid, gid) = (owner(header.uid(), &fields.uid)?, owner(header.gid(), &fields.gid)?);
-        let mut extended = ExtendedAttributes::new();
-        if let Some(records) = entry.pax_extensions().map_err(bad)? {
-            for record in records {
-                let record = record.map_err(bad)?;
-                let Ok(key) = record.key() else { continue };
-                if key.starts_with("GNU.sparse.") {
-                    // Its content starts with a map of the holes, which must not become part of the file.
-                    return Err(ImageError::unsafe_entry(
-                        &name,
-                        "it is a sparse file in pax format; pack it without -S",
-                    ));
-                }
-                if key == "mtime"
-                    && let Some(time) = record.value().ok().and_then(parse_time)
-                {
-                    mtime = time;
-                }
-                if let Some(attribute) = key.strip_prefix(ATTRIBUTE).filter(|name| keeps_attribute(name)) {
-                    let value = STANDARD.decode(record.value_bytes()).map_err(std::io::Error::other);
-                    extended.insert(attribute.to_owned(), value.map_err(bad)?);
-                }
-            }
+
+        let mut attributes = Self::of_header(entry.header(), &name)?;
+        for record in entry.pax_extensions().map_err(bad)?.into_iter().flatten() {
+            attributes.add_record(&record.map_err(bad)?, &name)?;
         }
-        let size = extended
-            .iter()
-            .map(|(name, value)| name.len() + value.len())
-            .sum::<usize>();
-        if size > MAX_ATTRIBUTES {
+
+        let sizes = attributes.extended.iter().map(|(name, value)| name.len() + value.len());
+        if sizes.sum::<usize>() > MAX_ATTRIBUTES {
             return Err(ImageError::unsafe_entry(
                 &name,
                 "its extended attributes are larger than 64 KiB",
             ));
         }
+        Ok(attributes)
+    }
+
+    /// `name` is that of the entry, for errors.
+    fn of_header(header: &Header, name: &[u8]) -> Result<Self> {
+        let number = |parsed: std::io::Result<u64>, field: &[u8]| match parsed {
+            Err(_) if is_blank(field) => Ok(0),
+            parsed => parsed.map_err(|error| ImageError::unsafe_entry(name, error.to_string())),
+        };
+        let owner = |parsed: std::io::Result<u64>, field: &[u8]| {
+            let id = number(parsed, field)?;
+            // chown(2) interprets the highest id as "unchanged".
+            u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(|| {
+                ImageError::unsafe_entry(name, format!("its owner {id} is not a valid user or group number"))
+            })
+        };
+
+        let fields = header.as_old();
+        let seconds = number(header.mtime(), &fields.mtime)?;
+        let mode = number(header.mode().map(u64::from), &fields.mode)?;
         Ok(Self {
-            mode,
-            uid,
-            gid,
-            mtime,
-            extended,
+            mode: u32::try_from(mode & 0o7777).unwrap_or(0),
+            uid: owner(header.uid(), &fields.uid)?,
+            gid: owner(header.gid(), &fields.gid)?,
+            mtime: (i64::try_from(seconds).unwrap_or(0), 0),
+            extended: ExtendedAttributes::new(),
         })
+    }
+
+    /// Takes the exact time or an extended attribute from a pax record.
+    fn add_record(&mut self, record: &PaxExtension<'_>, name: &[u8]) -> Result<()> {
+        let Ok(key) = record.key() else { return Ok(()) };
+        if key.starts_with("GNU.sparse.") {
+            // Its content starts with a map of the holes, which must not become part of the file.
+            return Err(ImageError::unsafe_entry(
+                name,
+                "it is a sparse file in pax format; pack it without -S",
+            ));
+        }
+
+        if key == "mtime"
+            && let Some(time) = record.value().ok().and_then(parse_time)
+        {
+            self.mtime = time;
+        }
+
+        if let Some(attribute) = key.strip_prefix(ATTRIBUTE).filter(|name| keeps_attribute(name)) {
+            let value = STANDARD.decode(record.value_bytes());
+            let value = value.map_err(|error| ImageError::unsafe_entry(name, error.to_string()))?;
+            self.extended.insert(attribute.to_owned(), value);
+        }
+        Ok(())
     }
 
     pub(super) fn owner(&self) -> (Option<Uid>, Option<Gid>) {

@@ -119,57 +119,69 @@ fn list(source: &Arc<LocalFile>, what: &str) -> Result<Vec<(EntryPath, FileEntry
     let mut found: Vec<(EntryPath, FileEntry)> = Vec::new();
     // Positions in `found` of what hard links can lead to: all but directories.
     let mut targets: HashMap<Vec<u8>, usize> = HashMap::new();
+
     let walked = walk(&mut tar, &budget, &limits, what, &mut |path, entry, attributes| {
-        let refuse = |reason: &str| ImageError::unsafe_entry(&path.join(), reason);
-        let target = entry.link_name_bytes().map(Cow::into_owned);
-        let kind = match entry.header().entry_type() {
-            EntryType::Directory => FileKind::Directory,
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                FileKind::Regular(FileContent::Archived {
-                    archive: source.clone(),
-                    index: found.len() as u64,
-                })
+        let file = if entry.header().entry_type() == EntryType::Link {
+            let refuse = |reason: &str| ImageError::unsafe_entry(&path.join(), reason);
+            let target = entry
+                .link_name_bytes()
+                .ok_or_else(|| refuse("a hard link without a target"))?;
+            let target = EntryPath::parse_target(&target)?.join();
+            let first = targets.get(&target).and_then(|position| found.get(*position));
+            let (_, file) = first.ok_or_else(|| refuse("a hard link to a file that does not come before it"))?;
+            file.clone()
+        } else {
+            FileEntry {
+                kind: kind_of(path, entry, source, found.len())?,
+                mode: attributes.mode,
+                uid: attributes.uid,
+                gid: attributes.gid,
+                extended: attributes.extended.clone(),
             }
-            EntryType::Symlink => {
-                let target = target.ok_or_else(|| refuse("a symbolic link without a target"))?;
-                FileKind::Symlink(OsString::from_vec(target).into())
-            }
-            EntryType::Link => {
-                let target = target.ok_or_else(|| refuse("a hard link without a target"))?;
-                let target = EntryPath::parse_target(&target)?.join();
-                let first = targets.get(&target).and_then(|position| found.get(*position));
-                let file = first.map(|(_, file)| file.clone());
-                let file = file.ok_or_else(|| refuse("a hard link to a file that does not come before it"))?;
-                targets.insert(path.join(), found.len());
-                found.push((path.clone(), file));
-                return Ok(true);
-            }
-            EntryType::Char | EntryType::Block | EntryType::Fifo => {
-                let (major, minor) = entry::device(entry)?;
-                let type_flag = entry.header().entry_type().as_byte();
-                FileKind::Device {
-                    type_flag,
-                    major,
-                    minor,
-                }
-            }
-            other => return Err(refuse(&format!("entries of type {other:?} are not supported"))),
         };
-        let file = FileEntry {
-            kind,
-            mode: attributes.mode,
-            uid: attributes.uid,
-            gid: attributes.gid,
-            extended: attributes.extended.clone(),
-        };
+
         if !file.is_directory() {
             targets.insert(path.join(), found.len());
         }
         found.push((path.clone(), file));
         Ok(true)
     });
+
     budget.explain(walked, what)?;
     Ok(found)
+}
+
+/// Returns the kind of an entry that is no hard link. `index` is its position in the archive.
+fn kind_of(
+    path: &EntryPath,
+    entry: &tar::Entry<'_, impl std::io::Read>,
+    archive: &Arc<LocalFile>,
+    index: usize,
+) -> Result<FileKind> {
+    let refuse = |reason: &str| ImageError::unsafe_entry(&path.join(), reason);
+    match entry.header().entry_type() {
+        EntryType::Directory => Ok(FileKind::Directory),
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            Ok(FileKind::Regular(FileContent::Archived {
+                archive: archive.clone(),
+                index: index as u64,
+            }))
+        }
+        EntryType::Symlink => {
+            let target = entry.link_name_bytes().map(Cow::into_owned);
+            let target = target.ok_or_else(|| refuse("a symbolic link without a target"))?;
+            Ok(FileKind::Symlink(OsString::from_vec(target).into()))
+        }
+        kind @ (EntryType::Char | EntryType::Block | EntryType::Fifo) => {
+            let (major, minor) = entry::device(entry)?;
+            Ok(FileKind::Device {
+                type_flag: kind.as_byte(),
+                major,
+                minor,
+            })
+        }
+        other => Err(refuse(&format!("entries of type {other:?} are not supported"))),
+    }
 }
 
 /// Writes the contents of files to these paths.
@@ -190,12 +202,12 @@ pub(crate) fn extract(contents: &HashMap<&FileContent, PathBuf>) -> Result<()> {
 }
 
 fn extract_from(file: &LocalFile, wanted: &BTreeMap<u64, &Path>) -> Result<()> {
-    let (what, limits) = (
-        format!("archive {}", file.full_path().display()),
-        UnpackLimits::default(),
-    );
+    let what = format!("archive {}", file.full_path().display());
+    let limits = UnpackLimits::default();
     let (mut tar, budget) = archive(file.open()?, &limits, &what)?;
-    let (mut index, mut left) = (0_u64, wanted.len());
+
+    let mut index = 0_u64;
+    let mut left = wanted.len();
     let walked = walk(&mut tar, &budget, &limits, &what, &mut |_, entry, _| {
         if let Some(target) = wanted.get(&index) {
             // A sparse file is larger than its part of the archive.

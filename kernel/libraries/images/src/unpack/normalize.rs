@@ -73,7 +73,8 @@ impl<R: Read> Normalized<R> {
             return Ok(block);
         }
         let header = Header::from_byte_slice(&block);
-        let (kind, mut size) = (header.entry_type(), header.entry_size().unwrap_or(0));
+        let kind = header.entry_type();
+        let mut size = header.entry_size().unwrap_or(0);
         let has_magic = header.as_ustar().is_some() || header.as_gnu().is_some();
         match kind {
             EntryType::XHeader if has_magic && size <= MAX_METADATA => {
@@ -95,7 +96,8 @@ impl<R: Read> Normalized<R> {
         let records = records(text).ok_or_else(|| io::Error::other("malformed pax extension"))?;
         let size = records.get(b"size".as_slice());
         self.next_size = size.and_then(|size| str::from_utf8(size).ok()?.parse().ok());
-        let (mut entries, mut kept) = (Vec::<u8>::new(), Vec::<u8>::new());
+        let mut entries = Vec::<u8>::new();
+        let mut kept = Vec::<u8>::new();
         for (key, value) in records {
             let has_line_feed = value.contains(&b'\n');
             match key {

@@ -97,6 +97,7 @@ impl Tree {
             made = create(self);
         }
         let file = made.map_err(|errno| self.failed("creating", path, errno))?;
+
         let mut buffer = std::mem::take(&mut self.buffer);
         loop {
             let count = content.read(&mut buffer);
@@ -110,6 +111,7 @@ impl Tree {
             write_all(&file, &buffer[..count]).map_err(|errno| self.failed("writing", path, errno))?;
         }
         self.buffer = buffer;
+
         let set = || {
             // Changing the owner clears the setuid bit and capabilities, so these are set afterwards.
             let (uid, gid) = attributes.owner();

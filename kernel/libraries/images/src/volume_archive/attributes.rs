@@ -56,6 +56,7 @@ impl Attributes {
                 .filter(|id| *id != u32::MAX)
                 .ok_or_else(|| invalid("owner"))
         };
+
         let mut attributes = Attributes {
             mode: header.mode()? & 0o7777,
             uid: id(header.uid()?)?,
@@ -66,9 +67,11 @@ impl Attributes {
             },
             extended: Vec::new(),
         };
+
         for record in entry.pax_extensions()?.into_iter().flatten() {
             let record = record?;
-            let (key, text) = (record.key_bytes(), record.value().unwrap_or_default());
+            let key = record.key_bytes();
+            let text = record.value().unwrap_or_default();
             if let Some(name) = key.strip_prefix(ATTRIBUTE.as_bytes()) {
                 attributes.extended.push((name.to_vec(), record.value_bytes().to_vec()));
             } else if key == HEX_ATTRIBUTE.as_bytes() {
@@ -169,7 +172,8 @@ fn extended(file: &File) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
         return Ok(Vec::new());
     }
 
-    let (mut names, mut value) = (vec![0_u8; MAX_ATTRIBUTE_BYTES], vec![0_u8; MAX_ATTRIBUTE_BYTES]);
+    let mut names = vec![0_u8; MAX_ATTRIBUTE_BYTES];
+    let mut value = vec![0_u8; MAX_ATTRIBUTE_BYTES];
     let length = fs::listxattr(&path, &mut names[..])?;
     let mut found = Vec::new();
     // The label of SELinux belongs to the node's policy.

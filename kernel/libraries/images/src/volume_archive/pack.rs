@@ -60,7 +60,8 @@ impl<W: Write> Packer<W> {
         let mut names = names.collect::<io::Result<Vec<_>>>()?;
         names.sort();
         for name in names {
-            let (path, flags) = (path.join(&name), OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC);
+            let path = path.join(&name);
+            let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             match fs::openat2(file, &name, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
                 Ok(child) => self.add(&child.into(), &path)?,
                 Err(Errno::NOENT | Errno::XDEV) if self.dialect == Dialect::Portable => {}
@@ -73,6 +74,7 @@ impl<W: Write> Packer<W> {
     fn add_entry(&mut self, file: &File, status: &Metadata, path: &Path) -> io::Result<()> {
         let mut header = Header::new_gnu();
         let records = Attributes::of_file(file, status)?.store(&mut header);
+
         let mut target = Vec::new();
         let identity = (status.dev(), status.ino());
         let first_name = self.first_names.get(&identity);
@@ -92,12 +94,15 @@ impl<W: Write> Packer<W> {
             (FileType::CharacterDevice, _) => EntryType::Char,
             (FileType::BlockDevice, _) => EntryType::Block,
         };
+
         if status.nlink() > 1 && !status.is_dir() {
             self.first_names.entry(identity).or_insert_with(|| path.to_owned());
         }
+
         header.set_entry_type(kind);
         header.set_device_major(fs::major(status.rdev()))?;
         header.set_device_minor(fs::minor(status.rdev()))?;
+
         self.extension(EntryType::XHeader, &records)?;
         self.name(
             &mut header.as_old_mut().name,
@@ -105,6 +110,7 @@ impl<W: Write> Packer<W> {
             path.as_os_str().as_bytes(),
         )?;
         self.name(&mut header.as_old_mut().linkname, EntryType::GNULongLink, &target)?;
+
         if kind == EntryType::Regular {
             self.add_file(header, &File::open(fd_path(file))?, status)
         } else {

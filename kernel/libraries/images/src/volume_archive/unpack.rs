@@ -44,6 +44,7 @@ pub fn unpack(data: impl Read, dialect: Dialect, root: &File) -> io::Result<Unpa
         directories: Vec::new(),
         sparse: None,
     };
+
     for entry in archive.entries()? {
         let mut entry = entry.map_err(|error| io::Error::other(format!("the tar archive is invalid: {error}")))?;
         left.set(entry.size().saturating_add(MAX_HEADER_BYTES));
@@ -57,6 +58,7 @@ pub fn unpack(data: impl Read, dialect: Dialect, root: &File) -> io::Result<Unpa
         left.set(MAX_HEADER_BYTES);
     }
     tree.close_sparse_file()?;
+
     // New files change a directory's time, inherit its access control list, and may be barred by its permissions.
     for (path, attributes) in tree.directories.iter().rev() {
         open_directory(root, path)
@@ -102,11 +104,14 @@ impl Tree<'_> {
             file.seek(SeekFrom::Start(offset(entry.header())))?;
             return write(entry, file).map(drop);
         }
+
         self.close_sparse_file()?;
         if kind == EntryType::XGlobalHeader {
             return Ok(());
         }
-        let (path, attributes) = (plain(path)?, Attributes::of_entry(entry)?);
+
+        let path = plain(path)?;
+        let attributes = Attributes::of_entry(entry)?;
         let Some(name) = path.file_name() else {
             self.unpacked.root = Some(attributes);
             return if kind.is_dir() {
@@ -115,14 +120,11 @@ impl Tree<'_> {
                 Err(io::Error::other("it has no name"))
             };
         };
+
         let parent = self.parent(&path)?;
-        // A later entry replaces an earlier one, unless that is a directory.
-        match fs::unlinkat(&parent, name, AtFlags::empty()) {
-            Ok(()) | Err(Errno::NOENT) => {}
-            Err(Errno::ISDIR) if kind.is_dir() => {}
-            Err(error) => return Err(error.into()),
-        }
+        remove_earlier(&parent, name, kind)?;
         self.unpacked.entries += 1;
+
         match kind {
             EntryType::Directory => {
                 make_directory(&parent, name, Mode::RWXU)?;
@@ -134,19 +136,10 @@ impl Tree<'_> {
                 self.unpacked.bytes += write(entry, &file)?;
                 attributes.apply(&file)
             }
-            EntryType::Link => {
-                let first = plain(&entry.link_name()?.unwrap_or_default())?;
-                let dir = open_directory(self.root, first.parent().unwrap_or(&first))?;
-                Ok(fs::linkat(
-                    dir,
-                    first.file_name().unwrap_or_default(),
-                    parent,
-                    name,
-                    AtFlags::empty(),
-                )?)
-            }
+            EntryType::Link => self.link(&entry.link_name()?.unwrap_or_default(), &parent, name),
             _ if self.dialect == Dialect::Move && [SPARSE_FILE, PREALLOCATED_FILE].contains(&kind.as_byte()) => {
-                let (file, length) = (create(&parent, name)?, offset(entry.header()));
+                let file = create(&parent, name)?;
+                let length = offset(entry.header());
                 file.set_len(length)?;
                 if kind.as_byte() == PREALLOCATED_FILE {
                     fs::fallocate(&file, FallocateFlags::empty(), 0, length)?;
@@ -156,6 +149,14 @@ impl Tree<'_> {
             }
             _ => attributes.apply(&create_special(&parent, name, entry)?),
         }
+    }
+
+    /// Gives a further name to the file of an earlier entry.
+    fn link(&self, first: &Path, parent: &File, name: &OsStr) -> io::Result<()> {
+        let first = plain(first)?;
+        let dir = open_directory(self.root, first.parent().unwrap_or(&first))?;
+        let first_name = first.file_name().unwrap_or_default();
+        Ok(fs::linkat(dir, first_name, parent, name, AtFlags::empty())?)
     }
 
     fn close_sparse_file(&mut self) -> io::Result<()> {
@@ -194,6 +195,15 @@ fn plain(path: &Path) -> io::Result<PathBuf> {
 fn offset(header: &Header) -> u64 {
     let field = header.as_gnu().and_then(|gnu| gnu.offset.last_chunk());
     field.map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+/// A later entry replaces an earlier one, unless that is a directory.
+fn remove_earlier(parent: &File, name: &OsStr, kind: EntryType) -> io::Result<()> {
+    match fs::unlinkat(parent, name, AtFlags::empty()) {
+        Ok(()) | Err(Errno::NOENT) => Ok(()),
+        Err(Errno::ISDIR) if kind.is_dir() => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn make_directory(parent: &File, name: &OsStr, mode: Mode) -> io::Result<()> {

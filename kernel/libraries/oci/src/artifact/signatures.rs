@@ -37,6 +37,7 @@ pub(super) async fn verify(
             return Ok(());
         }
     }
+
     // The signer chooses the tag by the answer that it got from the API, which may differ from the answer now.
     for is_tagged in [false, true] {
         let mut referrers = if is_tagged {
@@ -57,6 +58,7 @@ pub(super) async fn verify(
             }
         }
     }
+
     let name = format!("{}@{digest}", image.name());
     Err(if has_signature {
         ArtifactError::WrongSignature(name)

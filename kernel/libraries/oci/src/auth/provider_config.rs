@@ -81,7 +81,8 @@ impl<'de> Deserialize<'de> for GoDuration {
 }
 
 fn require(holds: bool, field: &str, reason: &str) -> Result<(), InvalidProviders> {
-    let (field, reason) = (field.to_owned(), reason.to_owned());
+    let field = field.to_owned();
+    let reason = reason.to_owned();
     holds.then_some(()).ok_or(InvalidProviders { field, reason })
 }
 

@@ -29,7 +29,9 @@ impl Registry {
         if blob.size > limit {
             return Err(ImageError::too_large(what, format!("{} KiB", limit >> 10)));
         }
-        let (mut bytes, mut most, mut backoff) = (Vec::new(), 0, Backoff::default());
+        let mut bytes = Vec::new();
+        let mut most = 0;
+        let mut backoff = Backoff::default();
         while let Err(failure) = self.read_rest(blob, &mut bytes, &what).await {
             if bytes.len() > most {
                 most = bytes.len();
@@ -39,7 +41,8 @@ impl Registry {
         }
         let actual = Digest::of(&bytes);
         if actual != blob.digest {
-            let (expected, actual) = (blob.digest.to_string(), actual.to_string());
+            let expected = blob.digest.to_string();
+            let actual = actual.to_string();
             return Err(ImageError::DigestMismatch { what, expected, actual });
         }
         Ok(bytes)
@@ -62,7 +65,8 @@ impl Registry {
 
     /// Uploads a blob in one piece.
     pub(crate) async fn put_blob(&self, bytes: Bytes) -> Result<(), RequestFailure> {
-        let (url, empty) = (self.url("blobs/uploads/"), [(CONTENT_LENGTH, "0".to_owned())]);
+        let url = self.url("blobs/uploads/");
+        let empty = [(CONTENT_LENGTH, "0".to_owned())];
         let started = self.send(Method::POST, &url, &empty, None).await?;
         let location = started.headers().get(LOCATION).and_then(|value| value.to_str().ok());
         let is_secure = |to: &Url| to.scheme() == "https" || to.scheme() == started.url().scheme();
@@ -79,10 +83,8 @@ impl Registry {
 
     /// Stores a manifest under a tag.
     pub(crate) async fn put_manifest(&self, tag: &str, media_type: &str, bytes: Bytes) -> Result<(), RequestFailure> {
-        let (url, headers) = (
-            self.url(&format!("manifests/{tag}")),
-            [(CONTENT_TYPE, media_type.to_owned())],
-        );
+        let url = self.url(&format!("manifests/{tag}"));
+        let headers = [(CONTENT_TYPE, media_type.to_owned())];
         self.send(Method::PUT, &url, &headers, Some(bytes)).await?;
         Ok(())
     }

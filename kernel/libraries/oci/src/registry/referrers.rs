@@ -37,7 +37,8 @@ impl Page {
 impl Registry {
     /// Returns the referrers that the registry's API lists; none if it lacks the API.
     pub(crate) async fn listed_referrers(&self, digest: Digest) -> Result<Vec<Referrer>> {
-        let (mut url, mut all) = (self.url(&format!("referrers/{digest}")), Vec::new());
+        let mut url = self.url(&format!("referrers/{digest}"));
+        let mut all = Vec::new();
         for number in 0..MAX_REFERRERS {
             let page = with_retries(|| self.page(&url, number == 0)).await?;
             all.extend(page.manifests);

@@ -25,7 +25,8 @@ pub fn transfer_time(bytes: u64) -> Duration {
 /// Creates a client for all origins: a registry without TLS may redirect to a store with TLS, and one on loopback to a store
 /// behind the proxy.
 pub(super) async fn client(options: &PullOptions) -> Result<Client> {
-    let (paths, proxies) = (options.extra_ca.clone(), options.proxies.clone());
+    let paths = options.extra_ca.clone();
+    let proxies = options.proxies.clone();
     blocking(move || {
         let mut authorities = sampan_tls::machine_authorities();
         for path in &paths {
@@ -85,7 +86,8 @@ impl Registry {
             .build()
             .map_err(|error| failure::of_transport(self.name(), &error))?;
         let bytes = request.body().and_then(Body::as_bytes).map_or(0, <[u8]>::len);
-        let (url, limit) = (request.url().clone(), READ_TIMEOUT + transfer_time(bytes as u64));
+        let url = request.url().clone();
+        let limit = READ_TIMEOUT + transfer_time(bytes as u64);
         let response = self.in_time(limit, self.client.execute(request)).await;
         response.map_err(|failure| self.naming_proxy(failure, &url))
     }

@@ -57,7 +57,8 @@ impl Tree {
     /// Resolves the symbolic links of a path, also those whose targets this layer does not have yet.
     fn without_links(&self, path: &EntryPath) -> Result<EntryPath> {
         let mut rest: Vec<Vec<u8>> = path.components().iter().rev().cloned().collect();
-        let (mut done, mut links) = (Vec::<Vec<u8>>::new(), 0);
+        let mut done = Vec::<Vec<u8>>::new();
+        let mut links = 0;
         while let Some(name) = rest.pop() {
             if name == b".." {
                 done.pop();
