@@ -121,10 +121,12 @@ fn check_name(name: &str, of: &str) -> Result<()> {
     if [
         "sampan-sdk",
         "cluster-model",
+        "ingress-model",
         "label-selector",
         "object-views",
         "pod-model",
         "resource-name",
+        "scheduler-harness",
         "serde",
         "serde-json",
         "base64",
@@ -195,6 +197,7 @@ fn files(name: &str, world: World, language: Language) -> Result<Vec<Source>> {
         _ => None,
     };
     let loading = loading(world, folder, Some(test_flags), slot);
+
     let put_in = |text: &str| {
         let text = text
             .replace("LOADING\n", &loading)
@@ -209,6 +212,7 @@ fn files(name: &str, world: World, language: Language) -> Result<Vec<Source>> {
             );
         with_names(&text, name)
     };
+
     let own = templates::of(language, world)?.into_iter();
     let own = own.map(|(path, text)| (path.to_owned(), put_in(&text)));
     let vendored = match language {
@@ -313,7 +317,7 @@ mod tests {
             assert!(text("Cargo.toml").contains(&format!("default-features = false, features = [\"{world}\"]")));
             let members = text("vendor/plugins/Cargo.toml");
             assert!(
-                members.contains("\"sdk\"") && members.contains("\"worlds/scheduler\""),
+                members.contains("\"sdk\"") && members.contains("\"model/world-scheduler\""),
                 "{members}"
             );
             assert!(

@@ -1,0 +1,97 @@
+//! The problems of a cluster, for the dashboard and for `sampan status`.
+//!
+//! `read` fills an `Inventory` with the `Facts` of each object. `status` has the rules that need only the object, `relations`
+//! those that need warnings or other objects, and `failures` those for what the nodes see fail. `report` groups the results and gives the verdict.
+mod backups;
+pub mod capacity;
+mod facts;
+mod failures;
+mod inventory;
+mod last_lines;
+mod read;
+mod relations;
+mod report;
+mod restrictions;
+mod slots;
+mod status;
+#[cfg(test)]
+mod tests;
+mod versions;
+mod volume_backups;
+mod warnings;
+
+pub use backups::backups;
+pub use inventory::{Focus, Scope};
+pub use read::{check, watch};
+pub use report::{Count, Finding, Report};
+pub use status::of;
+
+use sampan_api::views::Condition;
+use sampan_manifests::doc::Doc;
+use serde::Serialize;
+
+/// The reason of a workload that lacks pods. Its causes are those of its pods.
+const UNAVAILABLE: &str = "Unavailable";
+
+const TERMINATING: &str = "Terminating";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+enum Level {
+    /// Somebody has to act.
+    Wrong,
+    /// Usual for a while, as during a start. It is wrong if a warning explains it, or if it lasts.
+    Waiting,
+    /// A pod has failed. It matters only while its controller has a problem too.
+    Past,
+}
+
+/// What is wrong with an object, or what it waits for.
+#[derive(Clone, Debug, Serialize)]
+pub struct Problem {
+    level: Level,
+    reason: String,
+    message: String,
+    /// RFC 3339; empty if it is not known.
+    since: String,
+    /// The request for the log of a crashed container, if only that can tell the cause.
+    #[serde(skip)]
+    log: Option<Box<sampan_api::rpc::LogsRequest>>,
+}
+
+impl Problem {
+    fn new(level: Level, reason: &str, message: &str, since: &str) -> Self {
+        Problem {
+            level,
+            reason: reason.to_owned(),
+            message: message.to_owned(),
+            since: since.to_owned(),
+            log: None,
+        }
+    }
+
+    fn wrong(reason: &str, message: &str) -> Self {
+        Problem::new(Level::Wrong, reason, message, "")
+    }
+
+    fn of_condition(condition: Condition<'_>) -> Self {
+        let reason = if condition.has(Condition::REASON) {
+            condition.reason()
+        } else {
+            condition.type_()
+        };
+        let since = condition.last_transition_time().unwrap_or_default();
+        Problem::new(Level::Wrong, reason, condition.message(), since)
+    }
+
+    /// Returns the problem of the first of these conditions that has the status.
+    fn with_status(doc: &Doc, types: &[&str], status: &str) -> Option<Self> {
+        let mut conditions = types.iter().map(|name| doc.object().condition(name));
+        let found = conditions.find(|condition| condition.status() == status);
+        found.map(Problem::of_condition)
+    }
+
+    fn at(self, level: Level) -> Self {
+        Problem { level, ..self }
+    }
+}

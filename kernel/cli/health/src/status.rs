@@ -1,0 +1,254 @@
+//! The problem that an object's own status shows.
+mod custom;
+mod pod;
+mod workload;
+
+pub use pod::last_line;
+pub use workload::wanted_pods;
+
+use super::{Level, Problem, TERMINATING, restrictions, versions};
+use sampan_api::{
+    plugin::ROLLED_BACK,
+    views::{
+        AuthorityRotation, Cluster, Event, Member, PersistentVolume, PersistentVolumeClaim, Plugin, Service,
+        ServiceSpec, VolumeAttachment, VolumeError, VolumeSnapshot, VolumeSnapshotError,
+    },
+};
+use sampan_kinds::event::last_seen;
+use sampan_manifests::doc::{AnyObject, Doc};
+use serde_json::Value;
+
+/// The condition of a namespace that names the finalizers of its objects.
+const HELD_CONTENT: &str = "NamespaceFinalizersRemaining";
+
+/// Returns an object's most important problem.
+pub fn of(doc: &Doc) -> Option<Problem> {
+    deletion(doc.object())
+        .or_else(|| of_kind(doc))
+        .or_else(|| restrictions::failing_open(doc))
+        .or_else(|| versions::outdated(doc))
+}
+
+/// Returns the problem of a custom object.
+pub fn of_custom(value: &Value) -> Option<Problem> {
+    let object = AnyObject::new(value);
+    deletion(object).or_else(|| custom::of(object))
+}
+
+fn of_kind(doc: &Doc) -> Option<Problem> {
+    let value = &doc.value;
+    match doc.built_in_kind() {
+        "Pod" => pod::of(doc),
+        "Node" => node(doc),
+        "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" => workload::of(doc),
+        "Job" => workload::job(doc),
+        "CronJob" => workload::cron_job(doc),
+        "HorizontalPodAutoscaler" => Problem::with_status(doc, &["AbleToScale", "ScalingActive"], "False")
+            .filter(|problem| problem.reason != "ScalingDisabled"),
+        "Service" => service(doc),
+        "PersistentVolumeClaim" => claim(doc),
+        "PersistentVolume" => volume(PersistentVolume::new(value)),
+        "VolumeAttachment" => attachment(VolumeAttachment::new(value)),
+        "VolumeSnapshot" => snapshot(VolumeSnapshot::new(value)),
+        "APIService" => Problem::with_status(doc, &["Available"], "False"),
+        "CustomResourceDefinition" => Problem::with_status(doc, &["NamesAccepted", "Established"], "False"),
+        "Plugin" => plugin(doc),
+        "Cluster" => rotation(Cluster::new(value)),
+        "Member" => member(Member::new(value)),
+        "Event" => warning(Event::new(value)),
+        "" => custom::of(doc.object()),
+        _ => None,
+    }
+}
+
+fn deletion(object: AnyObject<'_>) -> Option<Problem> {
+    let deadline = object.metadata().deletion_timestamp()?;
+    let finalizers = object.metadata().finalizers();
+    let held = object.condition(HELD_CONTENT);
+
+    let message = if !finalizers.is_empty() {
+        format!("its deletion waits for {}", finalizers.join(","))
+    } else if held.status() == "True" {
+        held.message().to_owned()
+    } else {
+        "it is being deleted".to_owned()
+    };
+    Some(Problem::new(Level::Waiting, TERMINATING, &message, deadline))
+}
+
+fn warning(event: Event<'_>) -> Option<Problem> {
+    let is_warning = event.type_() == "Warning";
+    is_warning.then(|| Problem::new(Level::Wrong, event.reason(), event.message(), last_seen(event.json())))
+}
+
+fn member(member: Member<'_>) -> Option<Problem> {
+    let status = member.status();
+    let problem = |reason: &str, why: &str| (!why.is_empty()).then(|| Problem::wrong(reason, why));
+    problem("EncryptionFailed", status.encryption().problem())
+        .or_else(|| problem("AuditLogFailed", status.audit_problem()))
+}
+
+fn rotation(cluster: Cluster<'_>) -> Option<Problem> {
+    let rotation = cluster.status().authority();
+    let step = rotation.step();
+    if !rotation.has(AuthorityRotation::STEP) || step == "Done" {
+        return None;
+    }
+
+    let message = format!(
+        "the rotation of the authority is at the step {step}. Until `sampan certificate rotate-authority` completes it, the old \
+         key gives access, and no server can join"
+    );
+    Some(Problem::wrong("RotationUnfinished", &message))
+}
+
+fn node(node: &Doc) -> Option<Problem> {
+    let ready = node.object().condition("Ready");
+    if ready.status() != "True" {
+        let since = ready.last_transition_time().unwrap_or_default();
+        return Some(Problem::new(Level::Wrong, "NotReady", ready.message(), since));
+    }
+
+    let types = [
+        "MemoryPressure",
+        "DiskPressure",
+        "PIDPressure",
+        "NetworkUnavailable",
+        "NetworkDegraded",
+    ];
+    Problem::with_status(node, &types, "True")
+}
+
+fn pending(doc: &Doc, message: &str) -> Problem {
+    Problem::new(Level::Waiting, "Pending", message, doc.object().created())
+}
+
+fn service(doc: &Doc) -> Option<Problem> {
+    let service = Service::new(&doc.value);
+    let is_balancer = service.spec().type_() == ServiceSpec::TYPE_LOAD_BALANCER;
+    let waits = is_balancer && service.status().load_balancer().ingress().is_empty();
+    waits.then(|| pending(doc, "the load balancer has no address"))
+}
+
+fn claim(doc: &Doc) -> Option<Problem> {
+    let status = PersistentVolumeClaim::new(&doc.value).status();
+    let errors = ["ControllerResizeError", "NodeResizeError", "ModifyVolumeError"];
+    match status.phase() {
+        "Lost" => Some(Problem::wrong("Lost", "the claim's volume is gone")),
+        "Pending" => Some(pending(doc, "the claim has no volume yet")),
+        _ if status.modify_volume_status()["status"] == "Infeasible" => Some(Problem::wrong(
+            "Infeasible",
+            "the volume cannot get the attributes that the claim asks for",
+        )),
+        _ => Problem::with_status(doc, &errors, "True"),
+    }
+}
+
+fn volume(volume: PersistentVolume<'_>) -> Option<Problem> {
+    let status = volume.status();
+    (status.phase() == "Failed").then(|| Problem::wrong("Failed", status.message()))
+}
+
+fn failed_at(time: Option<&str>, message: &str) -> Problem {
+    Problem::new(Level::Wrong, "Failed", message, time.unwrap_or_default())
+}
+
+fn attachment(attachment: VolumeAttachment<'_>) -> Option<Problem> {
+    let error = attachment.status().attach_error();
+    error
+        .has(VolumeError::MESSAGE)
+        .then(|| failed_at(error.time(), error.message()))
+}
+
+fn snapshot(snapshot: VolumeSnapshot<'_>) -> Option<Problem> {
+    if snapshot.status().ready_to_use() == Some(true) {
+        return None;
+    }
+
+    let error = snapshot.status().error();
+    if error.has(VolumeSnapshotError::MESSAGE) {
+        return Some(failed_at(error.time(), error.message()));
+    }
+
+    // The copy of a large volume may take any time.
+    Some(Problem::new(
+        Level::Waiting,
+        "Pending",
+        "the snapshot is not ready to use",
+        "",
+    ))
+}
+
+fn plugin(doc: &Doc) -> Option<Problem> {
+    let plugin = Plugin::new(&doc.value);
+    if plugin.status().phase() == "Failed" {
+        return Some(Problem::wrong("Failed", plugin.status().message()));
+    }
+
+    // Without `spec.rolledBack`, a rollback has changed the mode, so the plugin is no longer wanted.
+    let spec = plugin.spec();
+    let rolled_back = Problem::with_status(doc, &[ROLLED_BACK], "True").filter(|_| spec.rolled_back() == Some(true));
+    let activating = Problem::with_status(doc, &["Active"], "False").filter(|_| spec.mode() == "Active");
+
+    let problems = ["PullFailed", "AccessDenied", "Throttled", "ObjectsSetAside"];
+    Problem::with_status(doc, &problems, "True")
+        .or(rolled_back)
+        .or(activating.map(|problem| problem.at(Level::Waiting)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn of_pod(status: Value) -> Option<(Level, String)> {
+        let pod = Doc::new(json!({"apiVersion": "v1", "kind": "Pod", "status": status})).unwrap();
+        of(&pod).map(|problem| (problem.level, format!("{}: {}", problem.reason, problem.message)))
+    }
+
+    #[test]
+    fn a_start_is_not_wrong_but_a_crash_is() {
+        let waiting = |reason: &str| {
+            of_pod(
+                json!({"phase": "Pending", "containerStatuses": [{"name": "c", "state": {"waiting": {"reason": reason}},
+                "lastState": {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}}]}),
+            )
+        };
+        assert_eq!(waiting("ContainerCreating").unwrap().0, Level::Waiting);
+        let crash = "CrashLoopBackOff: container c exited with code 137 (OOMKilled)";
+        assert_eq!(waiting("CrashLoopBackOff"), Some((Level::Wrong, crash.to_owned())));
+    }
+
+    #[test]
+    fn a_crash_has_the_last_line_of_the_termination_message() {
+        let end = json!({"exitCode": 128, "reason": "StartError", "message": "first\nno such \u{1b}file\n"});
+        let found = of_pod(json!({"containerStatuses": [{"name": "c", "state": {"terminated": end}}]}));
+        assert!(found.unwrap().1.ends_with("code 128 (StartError): no such file"));
+    }
+
+    #[test]
+    fn a_route_has_the_problem_of_any_of_its_gateways() {
+        for (status, reason) in [("False", Some("BackendNotFound")), ("True", None)] {
+            let condition = json!({"type": "ResolvedRefs", "status": status, "reason": "BackendNotFound"});
+            let route = json!({"status": {"parents": [{"conditions": []}, {"conditions": [condition]}]}});
+            assert_eq!(of_custom(&route).map(|problem| problem.reason).as_deref(), reason);
+        }
+    }
+
+    #[test]
+    fn a_ready_node_whose_ingress_is_closed_has_a_problem() {
+        let conditions = json!([{"type": "Ready", "status": "True"},
+            {"type": "NetworkDegraded", "status": "True", "reason": "IngressUnavailable"}]);
+        let node = Doc::new(json!({"apiVersion": "v1", "kind": "Node", "status": {"conditions": conditions}}));
+        assert_eq!(of(&node.unwrap()).unwrap().reason, "IngressUnavailable");
+    }
+
+    #[test]
+    fn pods_that_are_ready_or_complete_have_no_problem() {
+        assert_eq!(of_pod(json!({"phase": "Succeeded"})), None);
+        let ready = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
+        assert_eq!(of_pod(ready), None);
+        let evicted = json!({"phase": "Failed", "reason": "Evicted", "message": "no memory"});
+        assert_eq!(of_pod(evicted), Some((Level::Past, "Evicted: no memory".to_owned())));
+    }
+}
