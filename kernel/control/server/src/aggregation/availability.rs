@@ -5,7 +5,7 @@ use super::{
     namespaces::DeletedNamespaces,
     proxy::{self, Extensions},
 };
-use crate::conditions::{self, Condition};
+use crate::own_objects::conditions::{self, Condition};
 use bytes::Bytes;
 use futures::future::select_ok;
 use sampan_api::{ApiError, Key, Object, Selection, pod_model::well_known};

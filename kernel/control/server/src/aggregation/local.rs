@@ -1,6 +1,6 @@
 //! Keeps an APIService for each version of an API group that the servers serve themselves.
 use super::{AVAILABLE, ApiServiceSpec, METRICS, RESOURCE, key_of};
-use crate::{conditions::Condition, new_object};
+use crate::{new_object, own_objects::conditions::Condition};
 use sampan_api::{ApiError, Operation, Plan, Selection, Write, definition, plan::Deletion};
 use sampan_objects::api_services::built_in;
 use sampan_replica::leader_loop::LeaderLoop;

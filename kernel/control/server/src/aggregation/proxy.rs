@@ -1,16 +1,17 @@
 //! The gRPC service `Extensions`: authorizes a request, and sends it to an extension server. The extension server identifies
 //! the servers by their front-proxy certificate, and the user by the headers `X-Remote-*`.
 use super::{ApiServiceSpec, ExtensionResources, is_available, key_of};
-use crate::{ResponseStream, api_server::caller};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use http::{HeaderMap, header};
 use http_body_util::{BodyExt, Full};
 use sampan_api::{ApiError, Object, Reason, rpc};
 use sampan_auth::{
+    authentication::caller,
     authorization::{self, request_info::RequestInfo},
     pki::{Identity, MASTERS},
 };
+use sampan_objects::ResponseStream;
 use sampan_replica::ReplicaHandle;
 use sampan_webhooks::{WebhookClient, WebhookError};
 use std::{sync::Arc, time::Duration};

@@ -1,19 +1,18 @@
 //! The TLS listener, its limits, and the services behind authentication.
 use super::{
-    aggregation::Extensions,
-    certificates::Certificates,
-    cluster::Cluster,
     connections::{self, Connection},
-    image_sources::ImageSources,
-    keys::Keys,
-    membership::Membership,
-    nodes::Nodes,
-    plugins::Plugins,
-    runtime::Runtime,
-    tunnels::TunnelsService,
-    volumes::Volumes,
+    transport_threads::TransportThreads,
 };
-use crate::transport_threads::TransportThreads;
+use crate::{
+    aggregation::Extensions,
+    credentials::{certificates::Certificates, keys::Keys},
+    membership::service::Membership,
+    node_clients::tunnels::TunnelsService,
+    nodes::{image_sources::ImageSources, runtime::Runtime, service::Nodes},
+    plugins::service::Plugins,
+    status::service::Cluster,
+    volumes::service::Volumes,
+};
 use futures::{FutureExt, future::join_all};
 use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,

@@ -1,8 +1,8 @@
 //! Streams a snapshot to a client; the first chunk names the cluster and the revision, and has the keys.
-use crate::ResponseStream;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use sampan_api::rpc::SnapshotPiece;
+use sampan_objects::ResponseStream;
 use sampan_replica::state_chunks;
 use sampan_state::{Header, Store};
 

@@ -1,23 +1,26 @@
 //! The gRPC services for certificates: listing those in use, renewing the caller's, and this server's own.
 //!
 //! Keeps the invariants C2 and C3 of `docs/internals/security.md`.
-use super::{
-    RpcResult, caller,
-    join::{addresses, check_csr},
-    membership::member_named,
+use crate::{
+    membership::{
+        join::{addresses, check_csr},
+        service::member_named,
+    },
+    node_clients::NodeClients,
 };
-use crate::node_clients::NodeClients;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError, Key, Reason, Selection,
     rpc::{self, own_certificate_client::OwnCertificateClient},
 };
 use sampan_auth::{
+    authentication::caller,
     authorization,
     keys::SharedKeys,
     pki::{Authority, Identity},
     rotation::{Machines, Rotator},
 };
+use sampan_objects::RpcResult;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_tls::{Certificate, Credentials, Renewer};
 use std::{future::Future, sync::Arc, time::Duration};

@@ -1,7 +1,11 @@
 //! The gRPC service for the servers' secret keys.
-use super::{RpcResult, caller};
 use sampan_api::rpc;
-use sampan_auth::{authentication::AccountTokens, authorization::check_admin, keys::SharedKeys};
+use sampan_auth::{
+    authentication::{AccountTokens, caller},
+    authorization::check_admin,
+    keys::SharedKeys,
+};
+use sampan_objects::RpcResult;
 use sampan_replica::ReplicaHandle;
 use std::sync::Arc;
 use tonic::{Request, Response};

@@ -1,6 +1,6 @@
 //! The loops of flow control. Each server follows the objects. The leader creates those that every cluster has, and keeps the
 //! condition `Dangling`.
-use crate::{conditions::Condition, new_object};
+use crate::{new_object, own_objects::conditions::Condition};
 use sampan_api::{ApiError, Key, Operation, Plan, Write, json::FieldValue};
 use sampan_auth::pki::{AUTHENTICATED, MASTERS};
 use sampan_objects::flow_control::{FlowControl, LEVELS, SCHEMAS};

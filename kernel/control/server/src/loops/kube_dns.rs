@@ -1,5 +1,5 @@
 //! Keeps the Service `kube-dns`. It has no endpoints in the cluster: each node leads it to its own DNS server.
-use crate::service_addresses::missing_addresses;
+use super::service_addresses::missing_addresses;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Write};
 use sampan_objects::admit_controller_plan;
 use sampan_replica::leader_loop::{Changed, LeaderLoop};

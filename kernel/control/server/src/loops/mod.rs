@@ -6,4 +6,5 @@ pub mod kube_dns;
 pub mod owned_hosts;
 pub mod quota_status;
 pub mod retention;
+pub mod service_addresses;
 pub mod system_objects;

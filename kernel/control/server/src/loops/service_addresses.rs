@@ -1,7 +1,7 @@
 //! The ServiceCIDR and the IPAddress that a new cluster starts with.
 //!
 //! The state's own claims decide which Service has an address. The controller `service-addresses` makes the objects follow them.
-use crate::{conditions::Condition, new_object};
+use crate::{new_object, own_objects::conditions::Condition};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Write};
 use sampan_kinds::service_cidr::{ADDRESSES, CIDRS, DEFAULT_CIDR, spec_for};
 use sampan_state::{

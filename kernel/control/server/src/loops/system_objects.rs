@@ -82,7 +82,9 @@ pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError>
             Ok(write) => {
                 // With its IPAddress, a new cluster needs no further write.
                 if let Operation::Create(service) = &write.operation {
-                    writes.extend(crate::service_addresses::missing_addresses(&write.key, service, state)?);
+                    writes.extend(crate::loops::service_addresses::missing_addresses(
+                        &write.key, service, state,
+                    )?);
                 }
                 writes.push(write);
             }

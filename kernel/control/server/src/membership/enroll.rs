@@ -1,7 +1,7 @@
 //! Joins a machine to a cluster. It trusts only the authority that its token names, requests a certificate, and stores the
 //! result. `enrolled.json` is written last, so an interrupted join is simply repeated.
 use crate::{
-    cluster_object::Build,
+    own_objects::cluster_object::Build,
     token::{Role, Token},
 };
 use rustls::pki_types::ServerName;

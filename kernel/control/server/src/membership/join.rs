@@ -1,11 +1,10 @@
 //! Handles joins. Of two joins decided on the same state only one commits, and the other is decided again. So two nodes that
 //! join through two servers never receive the same range of addresses.
-use super::membership::Membership;
+use super::{pod_range, returning, service::Membership};
 use crate::{
-    builtins::components,
-    cluster_object::{self, Build},
-    membership::{pod_range, returning},
     new_object,
+    own_objects::cluster_object::{self, Build},
+    plugins::builtins::components,
     token::{self, Role, Token},
 };
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, dual_stack::DualStackRange, is_name, rpc};

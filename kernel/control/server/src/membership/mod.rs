@@ -1,16 +1,19 @@
-//! The members of the cluster: how machines join (`enroll`, `token`), what each server reports of itself (`status`), which
-//! ones serve clients (`availability`), how one learns that it was removed (`removal`), and how one is made the leader
-//! (`leadership`). Their gRPC calls are in `api_server`: `join`, `membership`, `removed` and `status`.
+//! The members of the cluster: how machines join (`token`, `enroll` on the machine, `join` on a server), what each server
+//! reports of itself (`status`), which ones serve clients (`availability`), how one learns that it was removed (`removal`), and
+//! how one is made the leader (`leadership`). Their gRPC calls are in `service`.
 //!
 //! This file changes Raft's members until they match the Member objects, one step at a time. A new server becomes a
 //! learner and, once it has caught up, a voter; one whose object is gone is removed, the leader itself only after it has
 //! transferred leadership. Each step is decided on the current state, so any new leader can continue.
 pub mod availability;
 pub mod enroll;
+pub mod join;
 pub mod leadership;
 pub mod pod_range;
+pub mod refusing_listener;
 pub mod removal;
 pub mod returning;
+pub mod service;
 pub mod status;
 pub mod token;
 

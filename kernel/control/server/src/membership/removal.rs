@@ -1,6 +1,6 @@
 //! Detects that this server was removed from its cluster, or that its build is too old. It must not answer from its state
 //! then.
-use crate::{StartError, cluster_object::Build};
+use crate::{StartError, own_objects::cluster_object::Build};
 use sampan_auth::pki::PkiError;
 use sampan_replica::{
     ReplicaHandle,

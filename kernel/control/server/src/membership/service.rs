@@ -1,9 +1,8 @@
 //! The gRPC service for tokens and members; joins are in `join.rs`.
 //!
 //! Keeps the invariant S14 of `docs/internals/state.md`.
-use super::{RpcResult, caller};
+use super::leadership;
 use crate::{
-    membership::leadership,
     node_clients::NodeClients,
     token::{Role, Token},
 };
@@ -12,7 +11,8 @@ use sampan_api::{
     plan::Deletion,
     rpc::{self, membership_client::MembershipClient},
 };
-use sampan_auth::{authorization, pki::Authority, revocation};
+use sampan_auth::{authentication::caller, authorization, pki::Authority, revocation};
+use sampan_objects::RpcResult;
 use sampan_replica::{
     ReplicaHandle,
     clock::now_millis,

@@ -1,5 +1,6 @@
 //! Keeps the build, the addresses and the settings in this server's Member object up to date; they may have changed since the last start.
-use crate::{cluster_object::Build, membership::changed};
+use super::changed;
+use crate::own_objects::cluster_object::Build;
 use sampan_api::{Operation, Plan, Write};
 use sampan_replica::{
     ReplicaHandle,

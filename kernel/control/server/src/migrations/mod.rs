@@ -15,7 +15,7 @@ mod shared_hosts;
 
 use crate::{
     cluster_object::{self, Build},
-    first_classes,
+    own_objects::first_classes,
 };
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Selection, Write};
 use sampan_replica::peers::{self, Peer};

@@ -1,6 +1,7 @@
 //! Connections to the node agents, and the errors when one is unreachable.
 mod pod_connection;
 mod relay;
+pub mod tunnels;
 
 use futures::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;

@@ -1,10 +1,10 @@
 //! The gRPC service by which agents open tunnels to themselves, for servers that cannot dial them.
 //!
 //! Keeps the invariant C4 of `docs/internals/security.md`.
-use super::{RpcResult, caller};
-use crate::ResponseStream;
 use futures::StreamExt;
 use sampan_api::{ApiError, Reason, rpc};
+use sampan_auth::authentication::caller;
+use sampan_objects::{ResponseStream, RpcResult};
 use sampan_tunnel::Tunnels;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;

@@ -1,9 +1,12 @@
 //! The gRPC service for the node agents' heartbeats, and for their calls to wake workloads.
-use super::{NodeLiveness, RpcResult, caller, wake::wake};
-use crate::ResponseStream;
+use super::wake::wake;
 use sampan_admission::Admission;
 use sampan_api::{ApiError, Reason, rpc};
-use sampan_auth::pki::{Identity, MASTERS};
+use sampan_auth::{
+    authentication::caller,
+    pki::{Identity, MASTERS},
+};
+use sampan_objects::{NodeLiveness, ResponseStream, RpcResult};
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! The server writes the replica itself: a turn of the autoscaler would add a commit to the client's wait. Admission sees
 //! the write as the autoscaler's.
-use crate::controller_api::{AUTOSCALER, author, identity};
+use crate::plugins::controller_api::{AUTOSCALER, author, identity};
 use sampan_admission::Admission;
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
 use sampan_plugin_host::EventRecorder;

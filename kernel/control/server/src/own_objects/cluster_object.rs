@@ -1,7 +1,7 @@
 //! The builds of servers and agents, and the writes of the Cluster object, which has the feature level in force.
 //!
 //! Keeps the invariant S15 of `docs/internals/state.md`.
-use crate::new_object;
+use super::new_object;
 use sampan_api::{
     ApiError, Object, Operation, Reason, Write,
     dual_stack::ClusterRanges,

@@ -1,5 +1,5 @@
 //! The classes that a cluster begins with: a StorageClass for each built-in driver, and the PriorityClasses of the system.
-use crate::new_object;
+use super::new_object;
 use sampan_api::{ApiError, Key, Operation, Write, storage};
 use sampan_state::{
     Snapshot,

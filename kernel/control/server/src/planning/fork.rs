@@ -2,9 +2,11 @@
 use super::budget::Budget;
 use crate::{
     PluginSource,
-    api_server::plugins::PluginWriter,
-    controller_api::ControllerApi,
-    plugin_supervisor::{Policies, stepped::SteppedPolicies},
+    plugins::{
+        controller_api::ControllerApi,
+        service::PluginWriter,
+        supervisor::{Policies, stepped::SteppedPolicies},
+    },
 };
 use futures::FutureExt;
 use sampan_admission::{Admission, ConfigurationCache};

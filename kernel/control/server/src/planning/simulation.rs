@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     loops::{kept_objects, owned_hosts, quota_status, system_objects},
-    plugin_supervisor::stepped::is_unbound,
+    plugins::supervisor::stepped::is_unbound,
 };
 use sampan_api::{ApiError, Key, Object, Revision, Selection, rpc, storage};
 use sampan_auth::pki::Identity;

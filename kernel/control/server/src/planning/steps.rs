@@ -1,6 +1,6 @@
 //! Makes the steps of a change in a fork, through the server's own write path and with the caller's rights.
 use super::{budget::Budget, fork::ForkedServer};
-use crate::api_server::plugins::activation;
+use crate::plugins::service::activation;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Revision, Write, rbac,

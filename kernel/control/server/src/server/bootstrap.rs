@@ -1,14 +1,15 @@
 //! Creates the first objects of a cluster: namespaces, the first member, the Cluster object, PriorityClasses and built-in
 //! plugins. The only server of an older cluster first migrates its state.
 use crate::{
-    ServerConfig,
-    api_server::{aggregation, spec_of},
-    builtins,
-    cluster_object::{self, Build},
-    first_classes,
+    ServerConfig, aggregation,
     loops::{flow_control, kept_objects, kube_dns, system_objects},
-    membership::status::of_settings,
+    membership::{join::spec_of, status::of_settings},
     migrations, new_object,
+    own_objects::{
+        cluster_object::{self, Build},
+        first_classes,
+    },
+    plugins::builtins,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
 use sampan_auth::{authentication::AccountTokens, authorization::roles, keys::SharedKeys};
@@ -128,7 +129,7 @@ async fn create_system_objects(replica: &ReplicaHandle, tokens: &AccountTokens) 
     let mut plans = system_objects::plans(&replica.snapshot(), &Changed::All)?;
     // A cluster without a free address must start, too.
     plans.extend(kube_dns::plans(&replica.snapshot(), &Changed::All).unwrap_or_default());
-    plans.extend(crate::service_addresses::default_cidr(&replica.snapshot())?);
+    plans.extend(crate::loops::service_addresses::default_cidr(&replica.snapshot())?);
     plans.extend(roles::plans(&replica.snapshot())?);
     plans.extend(kept_objects::plans(tokens, &replica.snapshot(), &Changed::All)?);
     plans.extend(aggregation::plans(&replica.snapshot())?);

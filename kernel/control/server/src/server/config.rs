@@ -1,7 +1,7 @@
 //! Configuration of a server.
 use crate::{
-    PluginSource, backup::schedule::SnapshotSchedule, cluster_object::Build, enroll::Enrolled, loops::system_objects,
-    membership::pod_range,
+    PluginSource, backup::schedule::SnapshotSchedule, enroll::Enrolled, loops::system_objects, membership::pod_range,
+    own_objects::cluster_object::Build,
 };
 use sampan_api::{dual_stack::ClusterRanges, plugin::BuiltinPlugin};
 use sampan_auth::{

@@ -16,19 +16,16 @@ pub use health::Health;
 pub use quorum::{MissingVoters, Quorum};
 
 use crate::{
-    StartError,
-    api_server::{LocalService, NodeLiveness, RunningServer, aggregation, certificates::OwnCertificateService, serve},
+    StartError, aggregation,
+    api_server::{LocalService, RunningServer, serve, transport_threads::TransportThreads},
     backup::Target,
-    builtins,
-    controller_api::ControllerApi,
+    credentials::{certificates::OwnCertificateService, signing_requests},
     history::History,
     loops::{flow_control, identity_lease, kept_objects, kube_dns, owned_hosts, quota_status, system_objects},
     membership::{self, pod_range, removal},
     migrations,
     node_clients::NodeClients,
-    plugin_supervisor::Policies,
-    signing_requests,
-    transport_threads::TransportThreads,
+    plugins::{builtins, controller_api::ControllerApi, supervisor::Policies},
 };
 use address::{advertised, bind, duplicate, listen_error};
 use bootstrap::bootstrap;
@@ -44,7 +41,7 @@ use sampan_auth::{
     revocation,
 };
 use sampan_custom::Converters;
-use sampan_objects::check_write;
+use sampan_objects::{NodeLiveness, check_write};
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{
     ReplicaHandle,

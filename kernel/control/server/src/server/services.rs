@@ -1,29 +1,26 @@
 //! Creates the gRPC services, and gives each the parts of the server that it needs.
 use super::{ServerConfig, shutdown::Lifecycle};
 use crate::{
-    api_server::{
-        NodeLiveness, Services,
-        aggregation::{self, Extensions},
-        certificates::{Certificates, OwnCertificateService},
-        cluster::Cluster,
-        image_sources::ImageSources,
-        join, keep_time,
-        keys::Keys,
-        membership::Membership,
-        nodes::Nodes,
-        plugins::{PluginWriter, Plugins, follow_plugins},
-        runtime::Runtime,
-        status::ServerStatus,
-        tunnels::TunnelsService,
-        volumes::{Volumes, move_volumes},
-    },
+    aggregation::{self, Extensions},
+    api_server::Services,
     backup::schedule::Snapshots,
-    controller_api::ControllerApi,
+    credentials::{
+        certificates::{Certificates, OwnCertificateService},
+        keys::Keys,
+    },
     history::History,
     loops::{flow_control, retention},
-    node_clients::NodeClients,
+    membership::{join, service::Membership},
+    node_clients::{NodeClients, tunnels::TunnelsService},
+    nodes::{image_sources::ImageSources, runtime::Runtime, service::Nodes},
     planning::{Blueprint, Planning},
-    plugin_supervisor::Policies,
+    plugins::{
+        controller_api::ControllerApi,
+        service::{PluginWriter, Plugins, follow_plugins},
+        supervisor::Policies,
+    },
+    status::{server_clocks::keep_time, servers::ServerStatus, service::Cluster},
+    volumes::{mover::move_volumes, service::Volumes},
 };
 use sampan_admission::Admission;
 use sampan_api::rpc::{history_server::HistoryServer, planning_server::PlanningServer};
@@ -36,7 +33,7 @@ use sampan_auth::{
     rotation::Follower,
 };
 use sampan_objects::{
-    Discovery, Kinds, Objects, PeersService, Reader, Writer, api_services::ExtensionResources,
+    Discovery, Kinds, NodeLiveness, Objects, PeersService, Reader, Writer, api_services::ExtensionResources,
     authentication::Authentication, watches::Watches,
 };
 use sampan_plugin_host::EventRecorder;

@@ -1,8 +1,8 @@
 //! Shutdown: transfers leadership and completes requests. A server removed from its cluster then answers every request with
 //! that reason.
 use crate::{
-    api_server::{serve_unavailable, status::ServerStatus},
-    membership::removal,
+    membership::{refusing_listener::serve_unavailable, removal},
+    status::servers::ServerStatus,
 };
 use sampan_replica::ReplicaHandle;
 use std::{

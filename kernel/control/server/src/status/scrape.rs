@@ -1,5 +1,6 @@
 //! The series that a server reads from its state at each scrape. `docs/reference/server-metrics.md` lists all of a server's series.
-use super::{aggregation, disk_usage, status::ServerStatus};
+use super::{disk_usage, servers::ServerStatus};
+use crate::aggregation;
 use sampan_api::{
     Object, Selection,
     plugin::{self, PluginSpec},

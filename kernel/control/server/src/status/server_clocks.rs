@@ -2,7 +2,7 @@
 //!
 //! While one server's clock agrees with the time, nobody can tell which clock is wrong, and the time goes on. Every server
 //! checks this for itself, since followers also use the time.
-use super::status::ServerStatus;
+use super::servers::ServerStatus;
 use jiff::SignedDuration;
 use sampan_replica::{MAX_CLOCK_SKEW_MS, clock, peers::Peer};
 use std::{sync::Arc, time::Duration};

@@ -1,10 +1,11 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
-use super::{NodeLiveness, disk_usage};
-use crate::{backup::schedule::Snapshots, cluster_object::Build, plugin_supervisor::Policies};
+use super::disk_usage;
+use crate::{backup::schedule::Snapshots, own_objects::cluster_object::Build, plugins::supervisor::Policies};
 use sampan_api::{
     ApiError, Key, Reason,
     rpc::{self, StatusRequest, StatusResponse, StuckCause, cluster_client::ClusterClient},
 };
+use sampan_objects::NodeLiveness;
 use sampan_replica::{
     ReplicaHandle, ReplicaStatus, clock,
     peers::{self, Peer, Peers},

@@ -1,11 +1,15 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
-use super::{RpcResult, caller, snapshot, status::ServerStatus};
-use crate::{ResponseStream, backup::ClusterKeys, builtins::components};
+use super::servers::ServerStatus;
+use crate::{
+    backup::{self, ClusterKeys},
+    plugins::builtins::components,
+};
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::{
-    authentication::{ANONYMOUS, AccountTokens},
+    authentication::{ANONYMOUS, AccountTokens, caller},
     authorization,
 };
+use sampan_objects::{ResponseStream, RpcResult};
 use sampan_replica::ReplicaHandle;
 use sampan_sandbox::Precompiled;
 use std::sync::Arc;
@@ -76,6 +80,6 @@ impl rpc::cluster_server::Cluster for Cluster {
             Some(snapshots) => snapshots.recipients().await,
             None => Vec::new(),
         };
-        Ok(Response::new(snapshot::stream(header, store, keys.into(), recipients)))
+        Ok(Response::new(backup::stream(header, store, keys.into(), recipients)))
     }
 }

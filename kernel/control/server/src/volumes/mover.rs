@@ -9,7 +9,7 @@
 //! 4. The node in `second-copy` deletes its copy. That is the target if the move was cancelled.
 //!
 //! Keeps the invariant V6 of `docs/internals/storage.md`.
-use super::{Volumes, explain, users};
+use super::service::{Volumes, explain, users};
 use crate::node_clients::is_ready;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;

@@ -1,20 +1,13 @@
 //! The gRPC service for the files of claims. It forwards calls to the node that has the volume.
-mod mover;
-
-pub use mover::move_volumes;
-
-use super::{RpcResult, caller};
-use crate::{
-    ResponseStream,
-    node_clients::{Node, NodeClients, is_ready},
-};
+use crate::node_clients::{Node, NodeClients, is_ready};
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
     ApiError, Key, Operation, Selection, Write,
     rpc::{self, volumes_client::VolumesClient},
     storage::{self, PodClaim, Topology},
 };
-use sampan_auth::authorization;
+use sampan_auth::{authentication::caller, authorization};
+use sampan_objects::{ResponseStream, RpcResult};
 use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -186,7 +179,7 @@ impl Volumes {
 }
 
 /// Returns the names of the pods that may have a claim's volume mounted.
-fn users(claim: &Key, state: &Snapshot) -> Vec<String> {
+pub(super) fn users(claim: &Key, state: &Snapshot) -> Vec<String> {
     let pods = Selection::within("pods", &claim.namespace);
     let users = state.list(&pods).filter(|(_, pod)| {
         PodClaim::of(pod).iter().any(|named| named.key == *claim) && storage::holds_volumes(&pod.to_value())
@@ -198,7 +191,7 @@ fn client(node: &Node) -> VolumesClient<Channel> {
     VolumesClient::new(node.channel.clone())
 }
 
-fn explain(node: &Node, status: Status) -> ApiError {
+pub(super) fn explain(node: &Node, status: Status) -> ApiError {
     if status.code() == Code::Unimplemented {
         return ApiError::bad_request(format!(
             "node \"{}\" runs a version of Sampan without this call: upgrade it",

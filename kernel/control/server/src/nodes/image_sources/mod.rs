@@ -4,14 +4,14 @@
 pub(super) mod loaded;
 mod tracker;
 
-use super::{RpcResult, caller};
 use crate::node_clients::{address, is_ready};
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Reason,
     rpc::{self, image_sources_client::ImageSourcesClient},
 };
-use sampan_auth::pki::Identity;
+use sampan_auth::{authentication::caller, pki::Identity};
+use sampan_objects::RpcResult;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_state::Snapshot;
 use serde_json::Value;

@@ -1,12 +1,12 @@
 //! Forwards the sessions of `exec` and `attach` to the pod's node.
 use super::Runtime;
-use crate::ResponseStream;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
     rpc::{self, exec_request::Input, exec_start::Process},
 };
 use sampan_auth::{audit, authorization::Verb, pki::Identity};
+use sampan_objects::ResponseStream;
 use tokio::sync::oneshot;
 use tonic::{Code, Streaming};
 

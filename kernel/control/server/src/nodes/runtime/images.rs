@@ -2,9 +2,8 @@
 //!
 //! A node that is not ready is left out, with a warning in the response's metadata. One that fails does not stop the others.
 use crate::{
-    ResponseStream,
-    api_server::image_sources::loaded,
     node_clients::{Node, NodeClients, no_node},
+    nodes::image_sources::loaded,
 };
 use futures::{
     Stream, StreamExt,
@@ -12,6 +11,7 @@ use futures::{
     stream::{self, SelectAll},
 };
 use sampan_api::{ApiError, Reason, rpc};
+use sampan_objects::ResponseStream;
 use std::{collections::BTreeSet, pin::Pin};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -2,20 +2,18 @@
 mod exec;
 mod images;
 mod proxy;
+mod trace;
 
-use super::{RpcResult, caller, trace};
-use crate::{
-    ResponseStream,
-    node_clients::{Node, NodeClients, no_node},
-};
+use crate::node_clients::{Node, NodeClients, no_node};
 use futures::{StreamExt, future::BoxFuture, stream};
 use sampan_admission::Admission;
 use sampan_api::{ApiError, Key, rpc};
 use sampan_auth::{
+    authentication::caller,
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_objects::{NodeCounters, request_span};
+use sampan_objects::{NodeCounters, ResponseStream, RpcResult, request_span};
 use sampan_replica::ReplicaHandle;
 use std::{collections::HashSet, future::Future, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;

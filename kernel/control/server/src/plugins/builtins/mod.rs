@@ -2,7 +2,7 @@
 //! since any of them may become the leader, and its feature level is in force.
 pub mod components;
 
-use crate::{cluster_object::Build, migrations::plugin_configuration, new_object};
+use crate::{migrations::plugin_configuration, new_object, own_objects::cluster_object::Build};
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,

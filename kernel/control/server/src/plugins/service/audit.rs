@@ -1,6 +1,5 @@
 //! Streams the audit of an admission plugin. It advances only while the caller reads.
 use super::{MAX_AUDITS, Plugins, found};
-use crate::ResponseStream;
 use bytes::Bytes;
 use sampan_admission::PluginAudit;
 use sampan_api::{
@@ -9,6 +8,7 @@ use sampan_api::{
     rpc::{PluginAuditPiece, PluginAuditRequest},
 };
 use sampan_auth::pki::Identity;
+use sampan_objects::ResponseStream;
 use sampan_plugin_host::computing;
 use sampan_worlds::admission::{Operation, rules};
 use tonic::Status;

@@ -1,7 +1,7 @@
 //! Compares a shadow with the active plugin: statistics of live decisions, and a simulated placement of all pods by each.
 //! Plugins that run on nodes are compared there.
 use super::{Plugins, found};
-use crate::plugin_supervisor::Policies;
+use crate::plugins::supervisor::Policies;
 use sampan_api::{
     ApiError, Object, Reason, Selection,
     plugin::{self, Mode, PluginSpec, World, node_reads},

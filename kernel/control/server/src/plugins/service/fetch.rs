@@ -1,6 +1,5 @@
 //! Streams the bytes of plugins to the nodes that run them.
 use super::Plugins;
-use crate::ResponseStream;
 use bytes::Bytes;
 use futures::stream;
 use sampan_api::{
@@ -9,6 +8,7 @@ use sampan_api::{
     rpc::FetchPluginPiece,
 };
 use sampan_auth::{authorization, pki::Identity};
+use sampan_objects::ResponseStream;
 use tonic::Status;
 
 /// Size of a chunk.

@@ -1,7 +1,7 @@
 //! The leader's task for each Plugin object that needs one: it pulls the image, reports a tag that has moved, reports when the
 //! nodes use a plugin and if they cannot load it, and deletes the version before of a deleted plugin.
 use super::{Plugins, modes::ATTEMPTS, transitions::is_orphaned_version};
-use crate::conditions::{self, Condition};
+use crate::own_objects::conditions::{self, Condition};
 use bytes::Bytes;
 use sampan_api::{
     Key, Object, Operation, Plan, Reason, Selection, Write,

@@ -19,14 +19,15 @@ pub use leader_tasks::run as follow_plugins;
 pub use modes::activation;
 pub use writes::PluginWriter;
 
-use super::{RpcResult, caller};
-use crate::{PluginSource, ResponseStream, node_clients::NodeClients, plugin_supervisor::Policies};
+use super::supervisor::Policies;
+use crate::{PluginSource, node_clients::NodeClients};
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection, plugin,
     rpc::{self, plugins_client::PluginsClient},
 };
-use sampan_auth::authorization;
+use sampan_auth::{authentication::caller, authorization};
 use sampan_custom::Converters;
+use sampan_objects::{ResponseStream, RpcResult};
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;

@@ -1,11 +1,11 @@
 //! Streams recordings of policies to clients.
 use super::Plugins;
-use crate::ResponseStream;
 use futures::{Stream, StreamExt, stream};
 use sampan_api::{
     ApiError,
     rpc::{RecordRequest, RecordingPiece},
 };
+use sampan_objects::ResponseStream;
 use sampan_scheduling::Recorded;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;

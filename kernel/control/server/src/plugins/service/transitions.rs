@@ -2,7 +2,7 @@
 //! before, and its status.
 //!
 //! Keeps the invariant P13 of `docs/internals/plugins.md`.
-use crate::{conditions, new_object};
+use crate::{new_object, own_objects::conditions};
 use sampan_api::{
     ApiError, Key, Object, Operation, OwnerReference, Write, is_name,
     plugin::{self, HOLDS_PODS, Mode, PluginSpec, PluginStatus, World},

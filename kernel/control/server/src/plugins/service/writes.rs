@@ -1,7 +1,7 @@
 //! Completes the write of a Plugin object. One whose bytes or configuration change is tested first: a configuration that the plugin
 //! refuses would make it fail in its slot.
 use super::transitions::{ready_status, slot_writes, status_write};
-use crate::{PluginSource, builtins::components};
+use crate::{PluginSource, plugins::builtins::components};
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{
     ApiError, Key, Object, Operation, Write,

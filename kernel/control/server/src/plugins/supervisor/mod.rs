@@ -4,7 +4,7 @@ pub mod stepped;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::volume_topology::VolumeRules;
+use crate::volumes::topology::VolumeRules;
 use sampan_admission::AdmissionPlugins;
 use sampan_api::{
     ApiError, Key, definition,
@@ -72,7 +72,7 @@ impl Policies {
         let registry = Arc::new(
             registry
                 .with_builtins(builtins)
-                .with_defaults(crate::builtins::defaults(builtins)),
+                .with_defaults(crate::plugins::builtins::defaults(builtins)),
         );
         let mut supervisor = PluginSupervisor::new(replica, leadership, registry, builtins, events, control_plane);
         Policies {

@@ -3,7 +3,7 @@ mod completed_plans;
 mod misbehaving;
 
 use super::*;
-use crate::controller_api::ControllerApi;
+use crate::plugins::controller_api::ControllerApi;
 use sampan_api::{
     Object, Operation, Plan, Selection, Write, kinds,
     plugin::{Mode, PluginSpec, access::all_grants},
