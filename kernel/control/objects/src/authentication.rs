@@ -167,22 +167,26 @@ impl Service<http::Request<Body>> for AuthService {
     }
 }
 
+/// Lets a call enter, passes it to its service, and records its outcome.
 async fn answer(
     steps: Arc<Authentication>,
     mut service: Routes,
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Infallible> {
     let (mut head, body) = request.into_parts();
-    let (path, mut outcome) = (head.uri.path().to_owned(), Outcome::start());
+    let path = head.uri.path().to_owned();
+    let mut outcome = Outcome::start();
     let is_open = UNAUTHENTICATED_PATHS.contains(&path.as_str());
     let log = steps
         .audit
         .as_ref()
         .filter(|_| !is_open || path.starts_with("/sampan."));
     let mut recording = log.map(|log| Box::new(Recording::new(log, audited(&head))));
-    let (mut span, mut author) = (Span::default(), None);
+
+    let mut span = Span::default();
+    let mut author = None;
     if !is_open {
-        match admit(&steps, &head, recording.as_deref_mut(), &mut span, &mut author).await {
+        match enter(&steps, &head, recording.as_deref_mut(), &mut span, &mut author).await {
             Ok(identity) => drop(head.extensions.insert(identity)),
             Err(error) => {
                 let status = Status::from(error);
@@ -194,6 +198,7 @@ async fn answer(
             }
         }
     }
+
     let call = match head.extensions.remove::<LocalCall>() {
         // Without the box, the future of every call would have the size of this one, several times.
         Some(call) => Either::Left(Box::pin(answer_local(&steps.objects, head, call))),
@@ -209,6 +214,7 @@ async fn answer(
         let message = "the request timed out: check whether it took effect before you repeat it";
         Ok(Status::from(ApiError::new(Reason::Timeout, message)).into_http())
     })?;
+
     let code = response.headers().get(Status::GRPC_STATUS);
     let code = code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
     outcome.code = code;
@@ -236,46 +242,29 @@ async fn answer_local(objects: &Objects, head: Parts, call: LocalCall) -> Result
 }
 
 /// Returns the user that a call acts as, names them in `author`, and begins its span. A call of the gateway also waits for flow control.
-async fn admit(
+async fn enter(
     steps: &Authentication,
     head: &Parts,
     recording: Option<&mut Recording<'_>>,
     span: &mut Span,
     author: &mut Option<Arc<Origin>>,
 ) -> Result<Identity, ApiError> {
+    let path = head.uri.path();
+    let request = head.extensions.get::<Arc<RestRequest>>().map(Arc::as_ref);
     // The server catches up through the calls of its peers.
-    if steps.awake.is_behind() && !head.uri.path().starts_with(HEARTBEAT_PATHS) {
+    if steps.awake.is_behind() && !path.starts_with(HEARTBEAT_PATHS) {
         Box::pin(steps.awake.wait()).await;
     }
-    let certified = of_certificate(head);
-    let has_certificate = certified.is_some();
-    let request = head.extensions.get::<Arc<RestRequest>>().map(Arc::as_ref);
-    let caller = match (certified, head.headers.get(header::AUTHORIZATION)) {
-        (Some(caller), _) => caller.and_then(|who| revocation::check(&who, &steps.credentials).map(|()| who)),
-        (None, Some(token)) => Box::pin(steps.authenticator.of_header(token)).await,
-        (None, None) => steps.authenticator.anonymous(head.uri.path(), request),
-    };
-    let caller = caller.inspect_err(|_| UNAUTHENTICATED.add([], 1))?;
-    if let Some(token) = &caller.token {
-        token.bind_call();
-    }
-    let impersonate = || impersonation::requested(&caller, &head.headers, request, || steps.replica.snapshot());
-    let other = match recording {
-        None => impersonate()?,
-        Some(recording) => {
-            recording.call.user = Some(caller.clone());
-            let other = recording.gather_now(impersonate)?;
-            recording.call.impersonated.clone_from(&other);
-            other
-        }
-    };
+
+    let (caller, has_certificate) = authenticate(steps, head, request).await?;
+    let other = impersonated(steps, &caller, head, request, recording)?;
     request_span::record_user(&other.as_ref().unwrap_or(&caller).user);
-    let path = head.uri.path();
     if (!has_certificate || other.is_some()) && CERTIFICATE_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
         let message =
             format!("{path} needs the user's own client certificate: a token or impersonation does not suffice");
         return Err(ApiError::new(Reason::Forbidden, message));
     }
+
     *author = Some(match &other {
         Some(other) => origin::of_user(&other.user, Some(&caller.user)),
         None => origin::of_user(&caller.user, None),
@@ -285,12 +274,53 @@ async fn admit(
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &steps.replica.snapshot()));
     *span = traces::begin(&steps.tracer, &who, head);
+
     if let Some(request) = request {
         who.is_rest = true;
         // Boxed, since the future of every call would have its size.
-        Box::pin(steps.flow_control.admit(&who, request, &steps.replica)).await?;
+        Box::pin(steps.flow_control.take_seat(&who, request, &steps.replica)).await?;
     }
     Ok(who)
+}
+
+/// Returns the user of a call's certificate or token, and whether it was a certificate.
+async fn authenticate(
+    steps: &Authentication,
+    head: &Parts,
+    request: Option<&RestRequest>,
+) -> Result<(Identity, bool), ApiError> {
+    let certified = of_certificate(head);
+    let has_certificate = certified.is_some();
+    let caller = match (certified, head.headers.get(header::AUTHORIZATION)) {
+        (Some(caller), _) => caller.and_then(|who| revocation::check(&who, &steps.credentials).map(|()| who)),
+        (None, Some(token)) => Box::pin(steps.authenticator.of_header(token)).await,
+        (None, None) => steps.authenticator.anonymous(head.uri.path(), request),
+    };
+
+    let caller = caller.inspect_err(|_| UNAUTHENTICATED.add([], 1))?;
+    if let Some(token) = &caller.token {
+        token.bind_call();
+    }
+    Ok((caller, has_certificate))
+}
+
+/// Returns the other user that a caller asks to act as, and names both in the audit's record.
+fn impersonated(
+    steps: &Authentication,
+    caller: &Identity,
+    head: &Parts,
+    request: Option<&RestRequest>,
+    recording: Option<&mut Recording<'_>>,
+) -> Result<Option<Identity>, ApiError> {
+    let impersonate = || impersonation::requested(caller, &head.headers, request, || steps.replica.snapshot());
+    let Some(recording) = recording else {
+        return impersonate();
+    };
+
+    recording.call.user = Some(caller.clone());
+    let other = recording.gather_now(impersonate)?;
+    recording.call.impersonated.clone_from(&other);
+    Ok(other)
 }
 
 /// Returns the user of the client's certificate, if it has shown one.

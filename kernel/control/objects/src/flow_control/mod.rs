@@ -8,7 +8,7 @@ mod schema;
 pub use check::check;
 pub use metrics::add_limits;
 
-use levels::{LevelSpec, PriorityLevels};
+use levels::{LevelSpec, PriorityLevels, Seat};
 use parking_lot::RwLock;
 use sampan_api::{
     ApiError, Reason, Selection,
@@ -61,10 +61,16 @@ impl FlowControl {
     ///
     /// # Errors
     /// `TooManyRequests` if its level rejects it, its queue is full, or it has waited too long.
-    pub async fn admit(&self, who: &Identity, request: &RestRequest, replica: &ReplicaHandle) -> Result<(), ApiError> {
+    pub async fn take_seat(
+        &self,
+        who: &Identity,
+        request: &RestRequest,
+        replica: &ReplicaHandle,
+    ) -> Result<(), ApiError> {
         if request.flow().is_admitted {
             return Ok(());
         }
+
         let info = RequestInfo::new(&request.method, &request.target);
         let action = info.action();
         let Some((schema, level_uid)) = self.classify(who, &action) else {
@@ -72,28 +78,20 @@ impl FlowControl {
             return Ok(());
         };
         request.flow().uids = Some([schema.uid.clone(), level_uid.clone()]);
+
         let lasts = matches!(action, Action::Resource(on) if on.verb == "watch" || STREAMS.contains(&on.subresource));
         if !lasts {
-            let (labels, started) = ([schema.name.as_str(), schema.level_name()], Instant::now());
-            let rejected = |reason: &str| {
-                metrics::rejected(labels, reason, started.elapsed());
-                ApiError::new(Reason::TooManyRequests, "Too many requests, please try again later.")
-            };
+            let labels = [schema.name.as_str(), schema.level_name()];
             let width = match &action {
                 Action::Resource(on) if on.verb == "list" && on.name.is_empty() => {
                     seats_of_list(on, &request.target, &replica.snapshot())
                 }
                 _ => 1,
             };
-            let taken = self.levels.take(&level_uid, width, || schema.flow(who, &action));
-            let (seat, turn) = taken.map_err(rejected)?;
-            if let Some(turn) = turn {
-                let _waiting = metrics::WAITING.share(labels, 1);
-                let waited = tokio::time::timeout(MAX_WAIT, turn).await;
-                // The wait also ends if the level is deleted.
-                let _ = waited.map_err(|_| rejected("time-out"))?;
-            }
-            metrics::dispatched(labels, started.elapsed());
+            let seat = self
+                .wait_for_seat(&level_uid, width, labels, || schema.flow(who, &action))
+                .await?;
+
             let executing = (
                 metrics::EXECUTING.share(labels, 1),
                 metrics::EXECUTING_SEATS.share(labels, seat.width as u64),
@@ -102,6 +100,32 @@ impl FlowControl {
         }
         request.flow().is_admitted = true;
         Ok(())
+    }
+
+    /// Takes `width` seats of a level, after a wait in a queue of the flow if none is free. `labels` are those of the metrics.
+    async fn wait_for_seat(
+        &self,
+        level_uid: &Arc<str>,
+        width: usize,
+        labels: [&str; 2],
+        flow: impl FnOnce() -> u64,
+    ) -> Result<Seat, ApiError> {
+        let started = Instant::now();
+        let rejected = |reason: &str| {
+            metrics::rejected(labels, reason, started.elapsed());
+            ApiError::new(Reason::TooManyRequests, "Too many requests, please try again later.")
+        };
+
+        let (seat, turn) = self.levels.take(level_uid, width, flow).map_err(rejected)?;
+        if let Some(turn) = turn {
+            let _waiting = metrics::WAITING.share(labels, 1);
+            let waited = tokio::time::timeout(MAX_WAIT, turn).await;
+            // The wait also ends if the level is deleted.
+            let _ = waited.map_err(|_| rejected("time-out"))?;
+        }
+
+        metrics::dispatched(labels, started.elapsed());
+        Ok(seat)
     }
 
     /// Returns the first matching schema whose level exists, with the uid of that level.
@@ -113,7 +137,8 @@ impl FlowControl {
 
     /// Forgets the changed objects, and reads those of them that exist.
     pub fn configure(&self, state: &Snapshot, changed: &Changed) {
-        let (index, mut levels) = (&mut *self.index.write(), BTreeMap::new());
+        let index = &mut *self.index.write();
+        let mut levels = BTreeMap::new();
         match changed {
             Changed::All => levels.extend(std::mem::take(index).level_uids.into_values().map(|uid| (uid, None))),
             Changed::Keys(keys) => {
@@ -126,6 +151,7 @@ impl FlowControl {
                 }
             }
         }
+
         for (key, level) in changed.objects(LEVELS, state) {
             let uid = Arc::<str>::from(level.metadata.uid.as_str());
             index.level_uids.insert(key.name, uid.clone());
@@ -147,11 +173,11 @@ fn seats_of_list(on: &ResourceAction<'_>, target: &str, state: &Snapshot) -> usi
     let limit = target
         .split(['?', '&'])
         .find_map(|pair| pair.strip_prefix("limit=")?.parse::<usize>().ok());
-    let (selection, mut bytes) = (Selection::within(&on.full_resource(), on.namespace), 1);
-    for (_, object) in state
-        .list(&selection)
-        .take(limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX))
-    {
+    let limit = limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+
+    let selection = Selection::within(&on.full_resource(), on.namespace);
+    let mut bytes = 1;
+    for (_, object) in state.list(&selection).take(limit) {
         bytes += object.weight();
         if bytes >= MAX_SEATS * BYTES_PER_SEAT {
             return MAX_SEATS;

@@ -2,48 +2,10 @@
 use super::hooks;
 use sampan_admission::restart_on_change;
 use sampan_api::{ApiError, Key, Object, time::Timestamp};
-use sampan_custom::{KindVersion, objects as custom};
+use sampan_custom::objects as custom;
 use sampan_kinds::{Document, Request, admission};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
-
-/// A manifest that has been read.
-#[derive(Clone)]
-pub struct Manifest {
-    pub key: Key,
-    /// The version of a custom object.
-    pub custom: Option<KindVersion>,
-    pub document: Document,
-    /// Warnings for the user.
-    pub warnings: Vec<String>,
-}
-
-impl Manifest {
-    /// Gives a document its namespace and its normal form.
-    ///
-    /// # Errors
-    /// `BadRequest` for an unknown kind.
-    pub fn new(mut document: Document, custom: Option<KindVersion>, default_namespace: &str) -> Result<Self, ApiError> {
-        let key = match &custom {
-            Some(custom) => custom::assign_key(custom, &mut document.metadata, default_namespace),
-            None => admission::assign_key(&mut document, default_namespace)?,
-        };
-        admission::normalize(&mut document);
-        let warnings = Vec::from_iter(custom.as_ref().and_then(KindVersion::deprecation));
-        Ok(Manifest {
-            key,
-            custom,
-            document,
-            warnings,
-        })
-    }
-
-    /// Turns the manifest into a new object.
-    pub fn prepare_creation(&mut self) {
-        admission::prepare_creation(&mut self.document);
-        admission::normalize_values(None, &mut self.document);
-    }
-}
 
 /// Returns the circumstances of a write that happens now.
 pub fn request<'a>(key: &'a Key, stored: Option<&'a Document>, state: &'a Snapshot) -> Request<'a> {
@@ -65,6 +27,7 @@ pub fn check(key: &Key, stored: Option<&Document>, next: &mut Document, state: &
     if state.custom_kind(&key.resource).is_some() || next.is_custom() && stored.is_none() {
         return next.edit_object(|next| custom::check(key, old.as_ref(), next, state));
     }
+
     admission::check(&request(key, stored, state), next, |next| {
         check_in_server(key, old.as_ref(), next, state)
     })

@@ -1,8 +1,8 @@
 //! Apply: creates an object, or merges the manifest with the stored object and the last applied one.
 use super::{
     ATTEMPTS, Writer, Written,
-    admission::Manifest,
     change::{Change, check_uid},
+    manifest::Manifest,
     response::response,
     rights,
 };

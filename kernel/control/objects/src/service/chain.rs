@@ -1,7 +1,7 @@
 //! Passes the object of a call through the built-in admission and the admission chain.
 use super::{Writer, admission, hooks, subresources::Subresource};
 use sampan_admission::Request;
-use sampan_api::{ApiError, Key, Object, plugin};
+use sampan_api::{ApiError, Key, Object, plugin, views::PodSpec};
 use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
@@ -22,9 +22,11 @@ impl Writer {
         warnings: &mut Vec<String>,
     ) -> Result<Key, ApiError> {
         let _span = Span::in_scope("admission");
-        let (mut state, namespace) = (self.replica.shared_snapshot(), &request.key.namespace);
         let key = request.key;
+
         // Another server may have created the account a moment ago, or the namespace, with labels that select policies.
+        let mut state = self.replica.shared_snapshot();
+        let namespace = &key.namespace;
         let lacks_namespace = !namespace.is_empty() && state.get(&Key::new("namespaces", "", namespace)).is_none();
         if lacks_namespace || pod::require_account(key, next, &state, |_| false).is_err() {
             self.replica.barrier().await?;
@@ -32,23 +34,19 @@ impl Writer {
             pod::require_account(key, next, &state, |_| false)?;
         }
         client_rules::check(None, next)?;
-        let check = |object: &mut Document| {
-            (hooks::of(&request.key.resource).admit_call)(&request, object, &state)?;
-            admission::check(request.key, None, object, &state)?;
-            keep_stored_form(&admission::request(request.key, None, &state), object);
-            Ok(())
-        };
-        add_new(
-            warnings,
-            self.admission.chain(&state).admit(&request, next, check).await?,
-        );
+
+        let check = |object: &mut Document| check_creation(&request, object, &state);
+        let more = self.admission.chain(&state).admit(&request, next, check).await?;
         // A mutation may have named another account.
         pod::require_account(key, next, &state, |_| false)?;
+
+        add_new(warnings, more);
         add_new(warnings, Vec::from_iter(warning(next)));
         add_new(warnings, annotations::warnings(next, &state));
         add_new(warnings, Vec::from_iter(limit_warning(next)));
         add_new(warnings, Vec::from_iter(pod::missing_class_warning(next, &state)));
         add_new(warnings, Vec::from_iter(plugin_warning(key, next)));
+
         super::coredns::check(key, None, next)?;
         Ok(key.sibling(&next.metadata.name))
     }
@@ -66,18 +64,8 @@ impl Writer {
         if request.subresource.is_empty() {
             add_new(warnings, client_rules::check(Some(stored), next)?);
         }
-        let check = |object: &mut Document| {
-            normalize_values(Some(stored), object);
-            (hooks::of(&request.key.resource).admit_call)(&request, object, state)?;
-            let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
-            let resized = resized.transpose()?;
-            admission::check(request.key, resized.as_ref().or(Some(stored)), object, state)?;
-            keep_stored_form(&admission::request(request.key, Some(stored), state), object);
-            if request.subresource != "ephemeralcontainers" {
-                pod::ephemeral::refuse_new(request.key, Some(stored), object)?;
-            }
-            Ok(())
-        };
+
+        let check = |object: &mut Document| check_update(&request, stored, object, state);
         let more = if request.subresource == "scale" {
             check(next)?;
             let scaled = next.to_object();
@@ -95,6 +83,7 @@ impl Writer {
         } else {
             self.admission.chain(state).admit(&request, next, check).await?
         };
+
         add_new(warnings, more);
         if request.subresource.is_empty() {
             add_new(warnings, annotations::warnings(next, state));
@@ -109,9 +98,38 @@ impl Writer {
     }
 }
 
+/// Adds the defaults of a new object, and validates it. The chain calls this between its mutations and its validations.
+fn check_creation(request: &Request<'_>, next: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
+    (hooks::of(&request.key.resource).admit_call)(request, next, state)?;
+    admission::check(request.key, None, next, state)?;
+    keep_stored_form(&admission::request(request.key, None, state), next);
+    Ok(())
+}
+
+/// As [`check_creation`], for the change of a stored object.
+fn check_update(
+    request: &Request<'_>,
+    stored: &Document,
+    next: &mut Document,
+    state: &Snapshot,
+) -> Result<(), ApiError> {
+    normalize_values(Some(stored), next);
+    (hooks::of(&request.key.resource).admit_call)(request, next, state)?;
+
+    let resized = (request.subresource == "resize").then(|| check_resize(stored, next, state));
+    let resized = resized.transpose()?;
+    admission::check(request.key, resized.as_ref().or(Some(stored)), next, state)?;
+    keep_stored_form(&admission::request(request.key, Some(stored), state), next);
+
+    if request.subresource != "ephemeralcontainers" {
+        pod::ephemeral::refuse_new(request.key, Some(stored), next)?;
+    }
+    Ok(())
+}
+
 fn limit_warning(object: &Document) -> Option<String> {
     let spec = sampan_kinds::pod::spec_in(object)?;
-    let is_bound = spec["nodeName"].as_str().is_some_and(|node| !node.is_empty());
+    let is_bound = !PodSpec::new(spec).node_name().is_empty();
     // Most pods are far below all limits, and are not parsed.
     if is_bound || !has_long_list(spec) {
         return None;

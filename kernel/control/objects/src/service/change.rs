@@ -64,6 +64,23 @@ impl Change<'_> {
         self.subresource.or(status).map_or("", Subresource::name)
     }
 
+    /// Undoes the changes to a custom object that this verb may not make.
+    pub fn reset_protected_fields(&self, stored: &Object, next: &mut Document) -> Result<(), ApiError> {
+        let Some(version) = &self.custom else { return Ok(()) };
+        next.edit_object(|next| custom::reset_protected_fields(version, self.is_of_status(), stored, next))
+    }
+
+    /// Checks that the stored object has the revision that the request expects, or else the one that `next` names.
+    pub fn check_revision(&self, stored: &Object, next: &Document) -> Result<(), ApiError> {
+        let named = next.metadata.resource_version;
+        let expected = if self.expect == 0 { named } else { self.expect };
+        let found = stored.metadata.resource_version;
+        if ![0, found].contains(&expected) {
+            return Err(ApiError::conflict(&self.key, expected, found));
+        }
+        Ok(())
+    }
+
     pub fn warnings_about(&self, stored: &Object, next: &Document) -> Result<Vec<String>, ApiError> {
         let mut warnings = self.warnings.clone();
         if matches!(self.unknown, rpc::FieldValidation::Warn | rpc::FieldValidation::Strict) {
@@ -75,7 +92,8 @@ impl Change<'_> {
     /// Returns the plan that writes the changed object, unless the stored one has changed meanwhile.
     pub fn plan(&self, stored: &Object, next: Object) -> Plan {
         let is_status = self.subresource.is_some_and(Subresource::writes_status);
-        let (before, after) = (&stored.metadata, &next.metadata);
+        let before = &stored.metadata;
+        let after = &next.metadata;
         let same_metadata = before.annotations == after.annotations && before.managed_fields == after.managed_fields;
         let operations = if is_status && !same_metadata {
             vec![Operation::Replace(next.clone()), Operation::ReplaceStatus(next)]
@@ -84,6 +102,7 @@ impl Change<'_> {
         } else {
             vec![Operation::Replace(next)]
         };
+
         let write = |operation| Write::new(self.key.clone(), operation).expecting(before.resource_version);
         Plan {
             writes: operations.into_iter().map(write).collect(),

@@ -17,19 +17,16 @@ use std::collections::{HashMap, HashSet};
 const MAX_PLANS: usize = 20_000;
 const MAX_KEY: usize = 128;
 
+/// Whether a plan was admitted, or why not.
+type Verdict = Result<(), ApiError>;
+
 impl Writer {
     pub(super) async fn commit(
         &self,
         who: &Identity,
         request: &rpc::CommitRequest,
     ) -> Result<rpc::CommitResponse, ApiError> {
-        if request_span::current().is_some() {
-            let writes = request.plans.iter().flat_map(|plan| &plan.writes);
-            let keys = writes
-                .filter_map(|write| write.key.as_ref())
-                .take(request_span::MAX_OBJECTS);
-            keys.for_each(|key| request_span::record_object(&key.into()));
-        }
+        record_objects(request);
         check_limits(request)?;
 
         let mut state = self.replica.shared_snapshot();
@@ -40,51 +37,78 @@ impl Writer {
             state = self.replica.shared_snapshot();
         }
 
-        let mut earlier = AdmittedPlans {
-            plans: Vec::with_capacity(request.plans.len()),
-            ..AdmittedPlans::default()
-        };
-        let (chain, mut admitted) = (self.admission.chain(&state), Vec::with_capacity(request.plans.len()));
-        let is_node = who.node().is_some();
-        for plan in &request.plans {
-            let plan = match admit_plan(who, plan, &state, &mut earlier) {
-                Ok(mut plan) if !is_node => chain
-                    .admit_plan(Author::client(who), &mut plan.writes, false)
-                    .await
-                    .and_then(|_| keep_policies(&mut plan.writes, &state))
-                    .map(|_| plan),
-                other => other,
-            };
-            admitted.push(plan.map(|plan| earlier.plans.push(plan)));
-        }
-        let mut plans = earlier.plans;
-        if is_node {
-            reports::review(&chain, who, &mut plans, &mut admitted).await;
-        }
-
+        let (mut plans, verdicts) = self.admit_plans(who, request, &state).await;
         for Plan { writes } in &mut plans {
             writes.extend(revocation::for_deletions(writes, &state, self.generation.get())?);
         }
+
         let key = &request.idempotency_key;
         let results = if key.is_empty() {
             self.replica.commit(plans).await?
         } else {
             // The results stored under a key belong to the whole request, and to one user.
-            if let Some(Err(error)) = admitted.iter().find(|plan| plan.is_err()) {
+            if let Some(Err(error)) = verdicts.iter().find(|verdict| verdict.is_err()) {
                 return Err(error.clone());
             }
             self.replica.commit_keyed(plans, key_of_user(&who.user, key)).await?
         };
+
         let mut results = results.into_iter();
-        let result = |admitted: Result<(), ApiError>| match admitted {
-            Ok(()) => results
-                .next()
-                .unwrap_or_else(|| Err(ApiError::internal("the result of this plan is missing"))),
-            Err(error) => Err(error),
-        };
-        let results = admitted.into_iter().map(result);
-        let results = results.zip(&request.plans).map(message).collect();
+        let missing = || Err(ApiError::internal("the result of this plan is missing"));
+        let result = |verdict: Verdict| verdict.and_then(|()| results.next().unwrap_or_else(missing));
+        let results = verdicts
+            .into_iter()
+            .map(result)
+            .zip(&request.plans)
+            .map(message)
+            .collect();
         Ok(rpc::CommitResponse { results })
+    }
+
+    /// Returns the plans that may be committed, and a verdict for each plan of the request.
+    async fn admit_plans(
+        &self,
+        who: &Identity,
+        request: &rpc::CommitRequest,
+        state: &Snapshot,
+    ) -> (Vec<Plan>, Vec<Verdict>) {
+        let chain = self.admission.chain(state);
+        let is_node = who.node().is_some();
+        let mut verdicts = Vec::with_capacity(request.plans.len());
+        let mut earlier = AdmittedPlans {
+            plans: Vec::with_capacity(request.plans.len()),
+            ..AdmittedPlans::default()
+        };
+
+        for plan in &request.plans {
+            let plan = match admit_plan(who, plan, state, &mut earlier) {
+                Ok(mut plan) if !is_node => chain
+                    .admit_plan(Author::client(who), &mut plan.writes, false)
+                    .await
+                    .and_then(|_| keep_policies(&mut plan.writes, state))
+                    .map(|_| plan),
+                other => other,
+            };
+            verdicts.push(plan.map(|plan| earlier.plans.push(plan)));
+        }
+
+        let mut plans = earlier.plans;
+        if is_node {
+            reports::review(&chain, who, &mut plans, &mut verdicts).await;
+        }
+        (plans, verdicts)
+    }
+}
+
+/// Names the first objects of a request in its span.
+fn record_objects(request: &rpc::CommitRequest) {
+    if request_span::current().is_none() {
+        return;
+    }
+    let writes = request.plans.iter().flat_map(|plan| &plan.writes);
+    let keys = writes.filter_map(|write| write.key.as_ref());
+    for key in keys.take(request_span::MAX_OBJECTS) {
+        request_span::record_object(&key.into());
     }
 }
 
@@ -183,12 +207,8 @@ impl AdmittedPlans {
     }
 }
 
-fn admit_plan(
-    who: &Identity,
-    plan: &rpc::Plan,
-    state: &Snapshot,
-    earlier: &mut AdmittedPlans,
-) -> Result<Plan, ApiError> {
+/// Checks the right to each write, before any object is parsed.
+fn authorize_plan(who: &Identity, plan: &rpc::Plan, state: &Snapshot) -> Result<(), ApiError> {
     use rpc::write::Operation::{Create, Merge, MergeStatus, Replace, ReplaceStatus};
     for write in &plan.writes {
         let missing = |what| ApiError::bad_request(format!("a write has no {what}"));
@@ -201,6 +221,17 @@ fn admit_plan(
         }
         authorization::check(who, verb, &key, state)?;
     }
+    Ok(())
+}
+
+fn admit_plan(
+    who: &Identity,
+    plan: &rpc::Plan,
+    state: &Snapshot,
+    earlier: &mut AdmittedPlans,
+) -> Result<Plan, ApiError> {
+    authorize_plan(who, plan, state)?;
+
     let mut admitted = Plan::of_request(plan)?;
     let mut admission = PlanAdmission::new(&admitted.writes, state).of_client(who.node().or(who.server()).is_none());
     let has_only_roles = || who.node().is_none() && !authorization::is_admin(who, state);
@@ -218,6 +249,7 @@ fn admit_plan(
             );
             return Err(ApiError::bad_request(message));
         }
+
         if matches!(write.operation, Operation::Replace(_) | Operation::Merge(_)) {
             // The check of the rights that an object grants reads the stored one.
             if has_only_roles() && admission.stored(&write.key).is_none() {
@@ -226,6 +258,7 @@ fn admit_plan(
             earlier.bind(write, &mut admission, state);
         }
         admission.write(write, Some(json_of(message)))?;
+
         // The admission of plans skips some rules for pods. A user whose rights come from roles must not bypass those rules
         // with a plan.
         if matches!(&write.operation, Operation::Create(object) if object.kind_info().is_ok()) && has_only_roles() {

@@ -1,14 +1,7 @@
-//! Finds the kind that a request or a manifest names, which may be a custom one in the state, and reads manifests by it.
-use super::{Writer, admission::Manifest, hooks};
-use sampan_api::{
-    ApiError, Key, Object, Selection, definition, kinds,
-    rpc::{self, FieldValidation},
-};
-use sampan_custom::{
-    Converters, KindVersion,
-    objects::{key_in, prune},
-};
-use sampan_kinds::{Document, validate};
+//! Finds the kind that a request or a manifest names, which may be a custom one in the state.
+use sampan_api::{ApiError, Key, Selection, definition, kinds, rpc};
+use sampan_custom::{Converters, KindVersion, objects::key_in};
+use sampan_kinds::Document;
 use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
 
@@ -75,44 +68,6 @@ impl Kinds {
         }
         let head = document.head();
         find_kind(&self.replica, |state| KindVersion::of_manifest(state, &head)).await
-    }
-}
-
-impl Writer {
-    /// Parses a manifest, and validates it if its kind is built in. A custom object is pruned here, and validated in its admission.
-    pub(super) async fn read_manifest(
-        &self,
-        json: &[u8],
-        default_namespace: &str,
-        unknown: FieldValidation,
-    ) -> Result<Manifest, ApiError> {
-        self.read_replacement(json, default_namespace, unknown, None).await
-    }
-
-    /// As [`Writer::read_manifest`], but accepts the errors that the replaced object has.
-    pub(super) async fn read_replacement(
-        &self,
-        json: &[u8],
-        default_namespace: &str,
-        unknown: FieldValidation,
-        replaced: Option<&Object>,
-    ) -> Result<Manifest, ApiError> {
-        let (mut document, metadata) = Document::parse(json)?;
-        let custom = self.kinds.kind_of_manifest(&document).await?;
-        let mut warnings = match &custom {
-            Some(custom) => {
-                let fields = prune(custom, &mut document, metadata)?.unknown;
-                validate::unknown_fields(&document, fields, unknown)?
-            }
-            None => validate::call(&document, &metadata, unknown, replaced)?,
-        };
-        let mut manifest = Manifest::new(document, custom, default_namespace)?;
-        if let Some(unknown_fields) = hooks::of(&manifest.key.resource).unknown_fields {
-            let keys = unknown_fields(&manifest.document.to_object());
-            warnings.extend(validate::unknown_fields(&manifest.document, keys, unknown)?);
-        }
-        manifest.warnings.splice(..0, warnings);
-        Ok(manifest)
     }
 }
 

@@ -1,16 +1,30 @@
 //! The gRPC service for objects: the generic verbs for all kinds.
+//!
+//! A write begins in [`Writer::write`], and `create` or `update` leads it through these steps:
+//!
+//! | step | module |
+//! |---|---|
+//! | authorize it by its key | `rights`, `change` |
+//! | parse the manifest | `manifest` |
+//! | add defaults and validate | `admission` |
+//! | pass the admission chain, which calls the step before | `chain` |
+//! | commit the plan, and answer | `create`, `update`, `response` |
+//!
+//! The call `Commit`, which has whole plans, takes `commit` and `planned` instead.
 mod admission;
 mod apply;
 mod chain;
 mod change;
 mod commit;
 mod coredns;
+mod create;
 mod custom;
 mod delete;
 mod discovery;
 mod eviction;
 mod hooks;
 mod list_at_revision;
+mod manifest;
 mod metrics;
 mod older_agents;
 mod planned;
@@ -25,9 +39,9 @@ mod server_side_apply;
 mod subresource_writes;
 mod subresources;
 mod token_requests;
+mod update;
 mod views;
 mod watch;
-mod write;
 
 pub use custom::Kinds;
 pub use discovery::Discovery;
@@ -141,9 +155,9 @@ impl Writer {
             Call::Patch(request) => self.patch(who, request).boxed(),
             Call::Delete(request) => self.delete(who, request).boxed(),
         };
-        let bytes = body_of(call)
-            .inspect(|json| audit::note_request(json))
-            .map_or(0, Bytes::len);
+
+        let body = body_of(call).inspect(|json| audit::note_request(json));
+        let bytes = body.map_or(0, Bytes::len);
         offload(bytes, write)
             .map(|written| written.inspect(note_written))
             .boxed()

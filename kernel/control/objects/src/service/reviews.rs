@@ -1,5 +1,5 @@
 //! Answers the reviews of `authentication.k8s.io` and `authorization.k8s.io`: objects that are created, but not stored.
-use super::{Writer, Written, admission::Manifest, response::response};
+use super::{Writer, Written, manifest::Manifest, response::response};
 use k8s_openapi::api::{
     authentication::v1::TokenReviewSpec,
     authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec},

@@ -1,9 +1,9 @@
 //! Checks the right to a write before its content is parsed, so that a user without it causes no work. The write checks it again
 //! on the state that it is decided on.
-use super::{Writer, admission::Manifest};
+use super::Writer;
 use crate::request_span;
 use sampan_api::{
-    ApiError, Key, Object, rbac,
+    ApiError, Key, rbac,
     rpc::{self, write_request::Call},
 };
 use sampan_auth::{
@@ -23,6 +23,7 @@ impl Writer {
         let (collection, _) = self.kinds.resolve_selection(Some(&collection)).await?;
         let mut key = Key::new(&collection.resource, &collection.namespace, &key.name);
         request_span::record_object(&key);
+
         let subresource = request.subresource.as_str();
         let verb = match request.verb.as_str() {
             "apply" => return authorize_apply(&self.replica, who, &key, subresource),
@@ -34,10 +35,12 @@ impl Writer {
             "deletecollection" => Verb::DeleteCollection,
             other => return Err(ApiError::bad_request(format!("{other:?} is not the verb of a write"))),
         };
+
         if verb == Verb::DeleteCollection {
             // The deletion has the same barrier, so both see a binding that another server has just written.
             self.replica.barrier().await?;
         }
+
         // An agent may create its own node, whose name only the body has.
         if let Some(node) = who
             .node()
@@ -81,13 +84,6 @@ impl Writer {
             Call::Delete(request) => (Verb::Delete, of_key(&request.key).await?, ""),
         };
         authorization::check_subresource(who, verb, &key, subresource, real)
-    }
-
-    /// Returns the key of a manifest without parsing its other fields.
-    pub(super) async fn key_of_manifest(&self, json: &[u8], default_namespace: &str) -> Result<Key, ApiError> {
-        let head = Document::from(Object::head(json)?);
-        let custom = self.kinds.kind_of_manifest(&head).await?;
-        Ok(Manifest::new(head, custom, default_namespace)?.key)
     }
 }
 

@@ -1,9 +1,8 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
 use super::{
-    Writer, Written,
-    admission::Manifest,
-    apply,
+    Writer, Written, apply,
     change::{Change, check_uid},
+    manifest::Manifest,
     rights,
     subresources::Subresource,
 };
