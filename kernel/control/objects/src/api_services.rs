@@ -1,7 +1,9 @@
 //! Validates APIServices, and describes them for discovery. `sampan-server` calls the extension servers that they name.
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Key, Object, Selection, is_name, kinds, pod_model::conditions, rpc};
+use sampan_api::{
+    ApiError, Key, Object, Selection, is_name, kinds, pod_model::conditions, rpc, views::APIServiceCondition,
+};
 use sampan_custom::schema::report::Report;
 use sampan_kinds::validate;
 use sampan_state::Snapshot;
@@ -71,7 +73,8 @@ pub fn key_of(api_version: &str) -> Key {
 }
 
 pub fn is_available(object: &Object) -> bool {
-    conditions::find(&object.field_value("status"), AVAILABLE).is_some_and(|condition| condition["status"] == "True")
+    let status = object.field_value("status");
+    conditions::find(&status, AVAILABLE).is_some_and(|found| APIServiceCondition::new(found).status() == "True")
 }
 
 /// The APIResourceLists of the extension servers that answer this server, by the uid of their APIService.
@@ -82,7 +85,8 @@ impl ExtensionResources {
     /// Describes the APIService of a group version for discovery, or all APIServices if `api_version` is empty.
     pub fn describe(&self, api_version: &str, state: &Snapshot) -> Vec<rpc::ApiService> {
         let describe = |object: &Object| {
-            let (spec, mut resources) = (ApiServiceSpec::of(object), None);
+            let spec = ApiServiceSpec::of(object);
+            let mut resources = None;
             if spec.service.is_some() && is_available(object) {
                 resources = self.0.lock().get(&object.metadata.uid).cloned();
             }
@@ -107,8 +111,11 @@ impl ExtensionResources {
 /// # Errors
 /// `Invalid`, with each wrong field.
 pub fn check(next: &Object) -> Result<(), ApiError> {
-    let (spec, mut report) = (ApiServiceSpec::of(next), Report::default());
-    let (group, version) = (spec.group.as_str(), spec.version.as_str());
+    let spec = ApiServiceSpec::of(next);
+    let mut report = Report::default();
+
+    let group = spec.group.as_str();
+    let version = spec.version.as_str();
     if next.metadata.name != format!("{version}.{group}") {
         let detail = format!("must be `spec.version+\".\"+spec.group`: \"{version}.{group}\"");
         report.invalid("metadata.name", &json!(next.metadata.name), detail);
@@ -119,6 +126,7 @@ pub fn check(next: &Object) -> Result<(), ApiError> {
     if !is_name(version) || version.contains('.') || !version.starts_with(|first: char| first.is_ascii_lowercase()) {
         report.invalid("spec.version", &json!(version), "must be a DNS-1035 label such as v1");
     }
+
     for (field, priority, most) in [
         ("spec.groupPriorityMinimum", spec.group_priority_minimum, 20_000),
         ("spec.versionPriority", spec.version_priority, 1000),
@@ -127,6 +135,7 @@ pub fn check(next: &Object) -> Result<(), ApiError> {
             report.invalid(field, &json!(priority), format_args!("must be between 1 and {most}"));
         }
     }
+
     let config = spec.client_config();
     let has_bundle = spec.ca_bundle.as_ref().is_some_and(|bundle| !bundle.is_empty());
     if spec.service.is_some() {

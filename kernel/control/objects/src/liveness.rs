@@ -9,6 +9,7 @@ use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
     rpc::{HeardRequest, peers_client::PeersClient},
     time::Timestamp,
+    views::{NodeCondition, NodeStatus},
 };
 use sampan_metrics::Gauge;
 use sampan_replica::{ReplicaHandle, leads, origin, peers::Peers};
@@ -105,7 +106,9 @@ impl NodeLiveness {
         let mut forwarded = self.now();
         // At the nodes' own interval, a heartbeat that just misses one report would look like two missed ones.
         let pause = interval / 2;
-        let (mut delay, mut has_gap) = (pause, false);
+        let mut delay = pause;
+        let mut has_gap = false;
+
         loop {
             let led = *leadership.borrow();
             let following = async {
@@ -119,6 +122,7 @@ impl NodeLiveness {
             if closing.run_until_cancelled(following).await.is_none() || leadership.has_changed().is_err() {
                 return;
             }
+
             delay = pause;
             let now = self.now();
             // Nodes may have stopped while this server led, or could not reach the leader. A server that is only slow drops none.
@@ -127,11 +131,14 @@ impl NodeLiveness {
                 .contacts
                 .lock()
                 .heard_since(latest.map_or(forwarded, |latest| forwarded.max(latest)));
-            let (leader, member) = (replica.status().leader, peers.own().member);
+
+            let leader = replica.status().leader;
+            let member = peers.own().member;
             has_gap = true;
             if leader == member {
                 continue;
             }
+
             let forward_call = async {
                 let mut client = PeersClient::new(peers.channel(leader).await?);
                 client
@@ -176,6 +183,7 @@ impl NodeLiveness {
             if closing.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
                 return;
             }
+
             // While the process was stopped it received no heartbeats.
             let was_stopped = began.elapsed() > pause * 3;
             let Some(Some(term)) = closing.run_until_cancelled(leads(&mut leadership)).await else {
@@ -183,6 +191,7 @@ impl NodeLiveness {
             };
             // The heartbeats of earlier terms went to another leader.
             let is_new = led.replace(term) != Some(term);
+
             // Heartbeats wait for the same threads as this loop.
             let delay = std::mem::replace(&mut checked, Instant::now())
                 .elapsed()
@@ -191,6 +200,7 @@ impl NodeLiveness {
                 tracing::warn!("this server is {delay:.0?} late, so silent nodes stay ready longer: check its load");
             }
             self.contacts.lock().postpone(delay, self.now());
+
             let plans = self.node_updates(&replica, &peers, is_new || was_stopped);
             if plans.is_empty() {
                 continue;
@@ -239,11 +249,13 @@ impl NodeLiveness {
         } else {
             self.grace
         };
+
         let now = self.now();
         let mut contacts = self.contacts.lock();
         let names: HashSet<&str> = nodes.iter().map(|(key, _)| &*key.name).collect();
         contacts.follow(&names, now + period, begins);
         self.renewals.lock().retain(|node, _| names.contains(node.as_str()));
+
         // Servers send messages more often than nodes send heartbeats.
         contacts.retain_servers(&|member| {
             !begins && silences.get(&member).is_some_and(|silence| *silence < self.interval())
@@ -253,6 +265,7 @@ impl NodeLiveness {
                 contacts.server_lost(lost);
             }
         }
+
         if let excused @ 1.. = contacts.excuse_majority(now) {
             tracing::warn!(
                 nodes = excused,
@@ -268,27 +281,32 @@ impl NodeLiveness {
 
 /// Returns the node's conditions as unknown; none if they are already.
 pub fn unknown(node: &Object, now: Timestamp) -> Option<Value> {
-    let mut conditions = match node.field_value("status")["conditions"].take() {
+    const OF_AGENT: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
+
+    let mut conditions = match node.field_value("status")[NodeStatus::CONDITIONS].take() {
         Value::Array(conditions) => conditions,
         _ => Vec::new(),
     };
-    if !conditions.iter().any(|condition| condition["type"] == "Ready") {
-        conditions.push(json!({"type": "Ready"}));
+    if !conditions.iter().any(|one| NodeCondition::new(one).type_() == "Ready") {
+        conditions.push(NodeCondition::builder().type_("Ready").build());
     }
+
     let mut changed = false;
     for condition in &mut conditions {
-        let known = condition["status"] == "Unknown";
-        let agents = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
-        if known || !agents.iter().any(|kind| condition["type"] == *kind) || !condition.is_object() {
+        let known = NodeCondition::new(condition);
+        if known.status() == "Unknown" || !OF_AGENT.contains(&known.type_()) {
             continue;
         }
         changed = true;
-        condition["status"] = "Unknown".into();
-        condition["reason"] = "NodeStatusUnknown".into();
-        condition["message"] = "the node agent stopped sending heartbeats".into();
-        condition["lastTransitionTime"] = json!(now);
+        *condition = known
+            .to_builder()
+            .status("Unknown")
+            .reason("NodeStatusUnknown")
+            .message("the node agent stopped sending heartbeats")
+            .last_transition_time(now.to_string())
+            .build();
     }
-    changed.then(|| json!({ "conditions": conditions }))
+    changed.then(|| json!({NodeStatus::CONDITIONS: conditions}))
 }
 
 #[cfg(test)]

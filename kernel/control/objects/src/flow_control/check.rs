@@ -1,10 +1,18 @@
 //! Validates FlowSchemas and PriorityLevelConfigurations, which have their defaults.
 use super::LEVELS;
-use sampan_api::{ApiError, Key, Object, is_name, json::FieldValue};
+use sampan_api::{
+    ApiError, Key, Object, is_name,
+    views::{
+        FlowDistinguisherMethod, FlowSchemaSpec, FlowSubject, GroupSubject, LimitResponse,
+        LimitedPriorityLevelConfiguration as Limited, List, NonResourcePolicyRule, PolicyRulesWithSubjects,
+        PriorityLevelConfigurationReference, PriorityLevelConfigurationSpec as LevelSpec,
+        QueuingConfiguration as Queuing, ResourcePolicyRule, ServiceAccountSubject, UserSubject,
+    },
+};
 use sampan_custom::schema::report::Report;
 use sampan_kinds::validate;
 use serde_json::Value;
-use std::ops::RangeInclusive;
+use std::{fmt::Display, ops::RangeInclusive};
 
 /// The schemas and levels that keep the administrators' access, and give every request a level.
 const MANDATORY: [&str; 2] = ["exempt", "catch-all"];
@@ -33,24 +41,23 @@ const MAX_INT: i64 = i32::MAX as i64;
 /// # Errors
 /// `Invalid`, with each wrong field.
 pub fn check(key: &Key, stored: Option<&Object>, next: &Object) -> Result<(), ApiError> {
-    let (spec, name, mut report) = (next.field_value("spec"), next.metadata.name.as_str(), Report::default());
-    let before = stored
-        .filter(|_| MANDATORY.contains(&name))
-        .map(|stored| stored.field_value("spec"));
+    let spec = next.field_value("spec");
+    let name = next.metadata.name.as_str();
+    let mut report = Report::default();
+
     if key.resource == LEVELS {
-        level(&spec, &mut report);
-        if (spec["type"] == "Exempt") != (name == "exempt") {
-            report.invalid(
-                "spec.type",
-                &spec["type"],
-                "must be 'Exempt' if and only if `name` is 'exempt'",
-            );
+        let spec = LevelSpec::new(&spec);
+        level(spec, &mut report);
+        if (spec.type_() == "Exempt") != (name == "exempt") {
+            let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
+            report.invalid("spec.type", &spec.json()[LevelSpec::TYPE], detail);
         }
     } else {
-        schema(&spec, name, &mut report);
+        schema(FlowSchemaSpec::new(&spec), name, &mut report);
     }
-    let may_change = key.resource == LEVELS && name == "exempt";
-    if !may_change && before.is_some_and(|before| before != spec) {
+
+    let may_change = !MANDATORY.contains(&name) || (key.resource == LEVELS && name == "exempt");
+    if !may_change && stored.is_some_and(|stored| stored.field_value("spec") != spec) {
         report.forbidden(
             "spec",
             format_args!("the spec of '{name}' is fixed: create another object"),
@@ -83,131 +90,162 @@ fn member(path: &str, of: &Value, tag: &str, members: &[(&str, &'static str)], r
     chosen
 }
 
-fn level(spec: &Value, report: &mut Report) {
-    let field = member(
-        "spec",
-        spec,
-        "type",
-        &[("Exempt", "exempt"), ("Limited", "limited")],
+fn level(spec: LevelSpec<'_>, report: &mut Report) {
+    let types = [("Exempt", LevelSpec::EXEMPT.name), ("Limited", LevelSpec::LIMITED.name)];
+    let field = member("spec", spec.json(), LevelSpec::TYPE.name, &types, report);
+
+    // An exempt level has the first two of these fields, too.
+    let path = format!("spec.{field}");
+    let own = &spec.json()[field];
+    within(
+        &path,
+        own,
+        Limited::NOMINAL_CONCURRENCY_SHARES.name,
+        0..=MAX_INT,
         report,
     );
-    let (path, own) = (format!("spec.{field}"), &spec[field]);
-    within(&path, own, "nominalConcurrencyShares", 0..=MAX_INT, report);
-    within(&path, own, "lendablePercent", 0..=100, report);
-    within(&path, own, "borrowingLimitPercent", 0..=MAX_INT, report);
-    if field != "limited" {
+    within(&path, own, Limited::LENDABLE_PERCENT.name, 0..=100, report);
+    within(&path, own, Limited::BORROWING_LIMIT_PERCENT.name, 0..=MAX_INT, report);
+
+    if field != LevelSpec::LIMITED.name {
         return;
     }
-    if own.is_null() {
+    if !spec.limited().is_set() {
         return report.required(path, "must not be empty when type is Limited");
     }
-    let (path, response) = ("spec.limited.limitResponse", &own["limitResponse"]);
-    if member(path, response, "type", &[("Queue", "queuing"), ("Reject", "")], report).is_empty() {
+    limit_response(spec.limited().limit_response(), report);
+}
+
+fn limit_response(response: LimitResponse<'_>, report: &mut Report) {
+    let path = "spec.limited.limitResponse";
+    let types = [("Queue", LimitResponse::QUEUING.name), ("Reject", "")];
+    if member(path, response.json(), LimitResponse::TYPE.name, &types, report).is_empty() {
         return;
     }
-    let (path, queuing) = ("spec.limited.limitResponse.queuing", &response["queuing"]);
-    let (Some(queues), Some(hand)) = (queuing["queues"].as_i64(), queuing["handSize"].as_i64()) else {
+
+    // The view would supply the defaults of a `queuing` that is missing.
+    let path = "spec.limited.limitResponse.queuing";
+    let queuing = response.queuing().json();
+    let (Some(queues), Some(hand)) = (queuing[Queuing::QUEUES].as_i64(), queuing[Queuing::HAND_SIZE].as_i64()) else {
         return report.required(path, "must not be empty when type is Queue");
     };
-    within(path, queuing, "queues", 1..=MAX_QUEUES, report);
-    within(path, queuing, "handSize", 1..=queues, report);
-    within(path, queuing, "queueLengthLimit", 1..=MAX_INT, report);
+
+    within(path, queuing, Queuing::QUEUES.name, 1..=MAX_QUEUES, report);
+    within(path, queuing, Queuing::HAND_SIZE.name, 1..=queues, report);
+    within(path, queuing, Queuing::QUEUE_LENGTH_LIMIT.name, 1..=MAX_INT, report);
     if (queues as f64).log2() * hand as f64 > MAX_HASH_BITS {
         let detail = format!("handSize times log2(queues) must be at most {MAX_HASH_BITS}");
-        report.invalid(format_args!("{path}.handSize"), &queuing["handSize"], detail);
+        report.invalid(format_args!("{path}.handSize"), &queuing[Queuing::HAND_SIZE], detail);
     }
 }
 
-fn schema(spec: &Value, name: &str, report: &mut Report) {
+fn schema(spec: FlowSchemaSpec<'_>, name: &str, report: &mut Report) {
     let first = if name == "exempt" { 1 } else { 2 };
-    within("spec", spec, "matchingPrecedence", first..=10_000, report);
-    let method = &spec["distinguisherMethod"]["type"];
+    within(
+        "spec",
+        spec.json(),
+        FlowSchemaSpec::MATCHING_PRECEDENCE.name,
+        first..=10_000,
+        report,
+    );
+
+    let method = &spec.distinguisher_method().json()[FlowDistinguisherMethod::TYPE];
     report.one_of("spec.distinguisherMethod.type", method, &["ByNamespace", "ByUser"]);
-    let level = &spec["priorityLevelConfiguration"]["name"];
-    if !level.as_str().is_some_and(is_name) {
+
+    let level = spec.priority_level_configuration();
+    if !is_name(level.name()) {
+        let given = &level.json()[PriorityLevelConfigurationReference::NAME];
         report.invalid(
             "spec.priorityLevelConfiguration.name",
-            level,
+            given,
             "must name a priority level",
         );
     }
-    for (at, rule) in spec["rules"].indexed() {
-        let path = format!("spec.rules[{at}]");
-        if rule["subjects"].items().is_empty() {
-            report.required(
-                format_args!("{path}.subjects"),
-                "subjects must contain at least one value",
-            );
-        }
-        for (at, one) in rule["subjects"].indexed() {
-            subject(&format!("{path}.subjects[{at}]"), one, report);
-        }
-        let (resources, paths) = (rule["resourceRules"].items(), rule["nonResourceRules"].items());
-        if resources.is_empty() && paths.is_empty() {
-            report.required(
-                &path,
-                "at least one of resourceRules and nonResourceRules has to be non-empty",
-            );
-        }
-        for (at, one) in resources.iter().enumerate() {
-            resource_rule(&format!("{path}.resourceRules[{at}]"), one, report);
-        }
-        for (at, one) in paths.iter().enumerate() {
-            path_rule(&format!("{path}.nonResourceRules[{at}]"), one, report);
-        }
+
+    for (at, one) in spec.rules().iter().enumerate() {
+        rule(&format!("spec.rules[{at}]"), one, report);
     }
 }
 
-fn subject(path: &str, subject: &Value, report: &mut Report) {
+fn rule(path: &str, rule: PolicyRulesWithSubjects<'_>, report: &mut Report) {
+    if rule.subjects().is_empty() {
+        report.required(
+            format_args!("{path}.subjects"),
+            "subjects must contain at least one value",
+        );
+    }
+    for (at, one) in rule.subjects().iter().enumerate() {
+        subject(&format!("{path}.subjects[{at}]"), one, report);
+    }
+
+    if rule.resource_rules().is_empty() && rule.non_resource_rules().is_empty() {
+        report.required(
+            path,
+            "at least one of resourceRules and nonResourceRules has to be non-empty",
+        );
+    }
+    for (at, one) in rule.resource_rules().iter().enumerate() {
+        resource_rule(&format!("{path}.resourceRules[{at}]"), one, report);
+    }
+    for (at, one) in rule.non_resource_rules().iter().enumerate() {
+        path_rule(&format!("{path}.nonResourceRules[{at}]"), one, report);
+    }
+}
+
+fn subject(path: &str, subject: FlowSubject<'_>, report: &mut Report) {
     let kinds = [
-        ("Group", "group"),
-        ("ServiceAccount", "serviceAccount"),
-        ("User", "user"),
+        ("Group", FlowSubject::GROUP.name),
+        ("ServiceAccount", FlowSubject::SERVICE_ACCOUNT.name),
+        ("User", FlowSubject::USER.name),
     ];
-    let field = member(path, subject, "kind", &kinds, report);
-    let needed: &[&str] = match field {
-        "" => &[],
-        "serviceAccount" => &["name", "namespace"],
-        _ => &["name"],
-    };
-    for name in needed {
-        if subject[field][*name].as_str().is_none_or(str::is_empty) {
+    let field = member(path, subject.json(), FlowSubject::KIND.name, &kinds, report);
+
+    let mut require = |name: &str, given: &str| {
+        if given.is_empty() {
             report.required(format_args!("{path}.{field}.{name}"), "");
         }
-    }
-}
-
-/// Checks a list that needs an entry, and in which `*` must be the only one.
-fn list(path: &str, rule: &Value, field: &str, report: &mut Report) {
-    match rule[field].items() {
-        [] => report.required(format_args!("{path}.{field}"), "must contain at least one value"),
-        all @ [_, _, ..] if all.iter().any(|one| one == "*") => {
-            report.invalid(
-                format_args!("{path}.{field}"),
-                &rule[field],
-                "if '*' is present, it must be the only value",
+    };
+    match subject.kind() {
+        "Group" => require(GroupSubject::NAME.name, subject.group().name()),
+        "ServiceAccount" => {
+            require(ServiceAccountSubject::NAME.name, subject.service_account().name());
+            require(
+                ServiceAccountSubject::NAMESPACE.name,
+                subject.service_account().namespace(),
             );
         }
+        "User" => require(UserSubject::NAME.name, subject.user().name()),
         _ => {}
     }
 }
 
-fn resource_rule(path: &str, rule: &Value, report: &mut Report) {
-    for field in ["verbs", "apiGroups", "resources"] {
-        list(path, rule, field, report);
+/// Checks a list that needs an entry, and in which `*` must be the only one.
+fn list<'a>(path: impl Display, values: List<'a, &'a str>, report: &mut Report) {
+    if values.is_empty() {
+        report.required(path, "must contain at least one value");
+    } else if values.len() > 1 && values.contains("*") {
+        report.invalid(path, values.json(), "if '*' is present, it must be the only value");
     }
-    if rule["clusterScope"] != true || !rule["namespaces"].items().is_empty() {
-        list(path, rule, "namespaces", report);
+}
+
+fn resource_rule(path: &str, rule: ResourcePolicyRule<'_>, report: &mut Report) {
+    list(format_args!("{path}.verbs"), rule.verbs(), report);
+    list(format_args!("{path}.apiGroups"), rule.api_groups(), report);
+    list(format_args!("{path}.resources"), rule.resources(), report);
+    if !rule.cluster_scope() || !rule.namespaces().is_empty() {
+        list(format_args!("{path}.namespaces"), rule.namespaces(), report);
     }
-    for verb in rule["verbs"].items() {
+
+    for verb in rule.verbs().as_slice() {
         report.one_of(format_args!("{path}.verbs"), verb, &VERBS);
     }
 }
 
-fn path_rule(path: &str, rule: &Value, report: &mut Report) {
-    list(path, rule, "verbs", report);
-    list(path, rule, "nonResourceURLs", report);
-    for url in rule["nonResourceURLs"].items() {
+fn path_rule(path: &str, rule: NonResourcePolicyRule<'_>, report: &mut Report) {
+    list(format_args!("{path}.verbs"), rule.verbs(), report);
+    list(format_args!("{path}.nonResourceURLs"), rule.non_resource_urls(), report);
+
+    for url in rule.non_resource_urls().as_slice() {
         let text = url.as_str().unwrap_or_default();
         let is_path = text.starts_with('/') && !text.strip_suffix("/*").unwrap_or(text).contains(['*', ' ']);
         if text != "*" && !is_path {

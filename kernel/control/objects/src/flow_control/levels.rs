@@ -5,6 +5,9 @@
 //! several seats gets the last free one.
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::StdRng, seq::index};
+use sampan_api::views::{
+    LimitedPriorityLevelConfiguration as Limited, PriorityLevelConfigurationSpec, QueuingConfiguration,
+};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -48,19 +51,27 @@ pub struct LevelSpec {
 
 impl LevelSpec {
     pub fn of(spec: &Value) -> Self {
-        let is_exempt = spec["type"] == "Exempt";
-        let own = &spec[if is_exempt { "exempt" } else { "limited" }];
-        let queuing = &own["limitResponse"]["queuing"];
-        let at_least_one = |name: &str| number(&queuing[name]).unwrap_or(0).max(1);
+        let spec = PriorityLevelConfigurationSpec::new(spec);
+        let is_exempt = spec.type_() == "Exempt";
+        // An exempt level has the first two fields of a limited one. A number that is missing gets no default here.
+        let own = if is_exempt {
+            spec.exempt().json()
+        } else {
+            spec.limited().json()
+        };
+        let queuing = Limited::new(own).limit_response().queuing().json();
+
+        let at_least_one = |value: &Value| number(value).unwrap_or(0).max(1);
+        let queues = at_least_one(&queuing[QueuingConfiguration::QUEUES]);
         LevelSpec {
             is_exempt,
-            shares: number(&own["nominalConcurrencyShares"]).unwrap_or(0),
-            lendable_percent: number(&own["lendablePercent"]),
-            borrowable_percent: number(&own["borrowingLimitPercent"]),
+            shares: number(&own[Limited::NOMINAL_CONCURRENCY_SHARES]).unwrap_or(0),
+            lendable_percent: number(&own[Limited::LENDABLE_PERCENT]),
+            borrowable_percent: number(&own[Limited::BORROWING_LIMIT_PERCENT]),
             queuing: queuing.is_object().then(|| Queuing {
-                queues: at_least_one("queues"),
-                hand: at_least_one("handSize").min(at_least_one("queues")),
-                length: at_least_one("queueLengthLimit"),
+                queues,
+                hand: at_least_one(&queuing[QueuingConfiguration::HAND_SIZE]).min(queues),
+                length: at_least_one(&queuing[QueuingConfiguration::QUEUE_LENGTH_LIMIT]),
             }),
         }
     }
@@ -218,6 +229,7 @@ impl PriorityLevels {
             level: uid.clone(),
             place,
         };
+
         let is_free = levels.by_uid.get(uid).is_some_and(|level| levels.has_seat(level));
         let Some(level) = levels.by_uid.get_mut(uid) else {
             return Ok((seat(None), None));
@@ -226,6 +238,7 @@ impl PriorityLevels {
             level.used += width;
             return Ok((seat(None), None));
         }
+
         let queuing = level.limits.queuing.ok_or("concurrency-limit")?;
         let hand = index::sample(&mut StdRng::seed_from_u64(flow()), queuing.queues, queuing.hand);
         let lengths = hand
@@ -235,6 +248,7 @@ impl PriorityLevels {
             .min()
             .filter(|(length, _)| *length < queuing.length)
             .ok_or("queue-full")?;
+
         let (waiter, turn) = oneshot::channel();
         levels.queued += 1;
         level

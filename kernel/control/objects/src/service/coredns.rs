@@ -1,5 +1,5 @@
 //! Refuses the lines of CoreDNS's ConfigMaps that the nodes' DNS cannot follow.
-use sampan_api::{ApiError, Cause, Key};
+use sampan_api::{ApiError, Cause, Key, views::ConfigMap};
 use sampan_corefile::{CONFIG_MAPS, NAMESPACE, Translation};
 use sampan_kinds::Document;
 
@@ -9,9 +9,12 @@ pub(super) fn check(key: &Key, stored: Option<&Document>, next: &Document) -> Re
         return Ok(());
     }
 
-    let before = stored.map(|map| Translation::of(&map["data"])).unwrap_or_default();
-    let after = Translation::of(&next["data"]);
-    let (known, mut lines) = (before.unsupported(), after.unsupported());
+    let before = stored
+        .map(|map| Translation::of(map.get(ConfigMap::DATA).json()))
+        .unwrap_or_default();
+    let after = Translation::of(next.get(ConfigMap::DATA).json());
+    let known = before.unsupported();
+    let mut lines = after.unsupported();
     lines.retain(|line| !known.contains(line));
     if lines.is_empty() {
         return Ok(());

@@ -1,6 +1,6 @@
 //! The call `Discover`: lists the kinds that this server serves.
 use crate::{api_services::ExtensionResources, shared_address};
-use sampan_api::{ApiError, definition, json::FieldValue, kinds, rpc};
+use sampan_api::{ApiError, definition, kinds, rpc, views::CustomResourceDefinitionSpec};
 use sampan_auth::{authorization, pki::Identity};
 use sampan_replica::ReplicaHandle;
 use sampan_state::{Snapshot, features};
@@ -45,22 +45,24 @@ fn custom_kinds(request: &rpc::DiscoverRequest, state: &Snapshot) -> Vec<rpc::Ki
         "" => state.custom_kinds().collect(),
         api_version => state.custom_kinds_in(definition::group_of(api_version)).collect(),
     };
+
     let mut found = Vec::new();
     for kind in kinds {
         let spec = &kind.definition;
         if !["", &spec.names.plural].contains(&request.plural.as_str()) {
             continue;
         }
+
         let source = request.schemas.then(|| state.get(&kind.key())).flatten();
         let source = source.map(|source| source.field_value("spec")).unwrap_or_default();
         for version in spec.served() {
             if !["", &spec.api_version(version)].contains(&request.api_version.as_str()) {
                 continue;
             }
-            let mut sources = source["versions"].items().iter();
+            let mut sources = CustomResourceDefinitionSpec::new(&source).versions().iter();
             let schema = sources
-                .find(|one| one["name"] == version.name)
-                .map(|one| one["schema"]["openAPIV3Schema"].to_string());
+                .find(|one| one.name() == version.name)
+                .map(|one| one.schema().open_api_v3_schema().to_string());
             found.push(rpc::Kind {
                 schema: schema.unwrap_or_default().into(),
                 ..spec.describe(version)

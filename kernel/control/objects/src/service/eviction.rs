@@ -12,6 +12,7 @@ use sampan_api::{
     pod_model::{conditions, is_finished},
     rpc::{self, write_response::Outcome},
     time::Timestamp,
+    views::{PodCondition, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus, PodStatus},
 };
 use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
@@ -52,15 +53,18 @@ pub(super) async fn evict(
         attempt += 1;
         let state = replica.snapshot();
         let pod = state.require(key)?;
-        let (found, expect) = (pod.metadata.resource_version, request.expect);
+        let found = pod.metadata.resource_version;
+        let expect = request.expect;
         if ![0, found].contains(&expect) {
             return Err(ApiError::conflict(key, expect, found));
         }
         check_uid(key, &request.uid, &pod)?;
+
         let mut writes: Vec<Write> = decide(key, &pod, &state)?.into_iter().collect();
         if request.dry_run {
             return Ok(response(key, Some(&pod), Outcome::Deleted, Vec::new()));
         }
+
         let deletion = Deletion {
             uid: pod.metadata.uid.clone(),
             grace_period_seconds: request.grace_period_seconds,
@@ -81,14 +85,14 @@ pub(super) async fn evict(
 
 /// Returns whether a pod may be evicted, with the write that uses up its budget if that counts the pod.
 fn decide(key: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Write>, ApiError> {
-    let phase = pod.field_value("status")["phase"].take();
+    let pod_status = pod.field_value("status");
     // Pods that have ended or have not started do not count.
-    let counts = phase
-        .as_str()
-        .is_some_and(|phase| phase != "Pending" && !is_finished(phase));
+    let phase = pod_status[PodStatus::PHASE].as_str();
+    let counts = phase.is_some_and(|phase| phase != "Pending" && !is_finished(phase));
     if !counts || pod.metadata.deletion_timestamp.is_some() {
         return Ok(None);
     }
+
     let within = Selection::within(BUDGETS, &key.namespace);
     let mut meant = state.list(&within).filter(|(_, budget)| is_about(budget, pod));
     let Some((name, budget)) = meant.next() else {
@@ -100,13 +104,16 @@ fn decide(key: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Write>, Ap
         );
         return Err(ApiError::internal(message));
     }
-    let (spec, status): (Spec, Status) = (budget.field("spec")?, budget.field("status")?);
-    if !conditions::is_true(&pod.field_value("status"), "Ready") {
+
+    let spec: Spec = budget.field("spec")?;
+    let status: Status = budget.field("status")?;
+    if !conditions::is_true(&pod_status, "Ready") {
         let enough = status.desired_healthy > 0 && status.current_healthy >= status.desired_healthy;
         if enough || spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow") {
             return Ok(None);
         }
     }
+
     if status.observed_generation < budget.metadata.generation {
         let why = format!(
             "The disruption budget {} is still being processed by the server.",
@@ -121,8 +128,9 @@ fn decide(key: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Write>, Ap
         );
         return Err(refused(why));
     }
-    let less = json!({"status": {"disruptionsAllowed": status.disruptions_allowed - 1}});
-    let write = Write::new(name, Operation::MergeStatus(less));
+
+    let less = PodDisruptionBudgetStatus::builder().disruptions_allowed(status.disruptions_allowed - 1);
+    let write = Write::new(name, Operation::MergeStatus(json!({"status": less.build()})));
     Ok(Some(write.expecting(budget.metadata.resource_version)))
 }
 
@@ -138,17 +146,22 @@ fn refused(why: String) -> ApiError {
 fn is_about(budget: &Object, pod: &Object) -> bool {
     match LabelSelector::of(budget) {
         Some(selector) => selector.matches(&pod.metadata.labels),
-        None => !budget.field_value("spec")["selector"].is_null(),
+        None => PodDisruptionBudgetSpec::new(&budget.field_value("spec"))
+            .selector()
+            .is_set(),
     }
 }
 
 /// Returns the write that adds the pod's `DisruptionTarget` condition. It fails if the pod has changed, since it replaces
 /// the whole list of conditions.
 fn disrupted(key: &Key, pod: &Object, now: Timestamp) -> Write {
-    let target = json!({
-        "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
-        "message": "Eviction API: evicting", "lastTransitionTime": now,
-    });
+    let target = PodCondition::builder()
+        .type_("DisruptionTarget")
+        .status("True")
+        .reason("EvictionByEvictionAPI")
+        .message("Eviction API: evicting")
+        .last_transition_time(now.to_string())
+        .build();
     let conditions = conditions::with_last(&pod.field_value("status"), target);
     let patch_status = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
     Write::new(key.clone(), patch_status).expecting(pod.metadata.resource_version)

@@ -1,7 +1,11 @@
 //! The kinds of `metrics.k8s.io`. They are not stored: each request takes two samples of the nodes' counters.
 use super::Reader;
 use futures::future::{BoxFuture, join_all};
-use sampan_api::{ApiError, Key, Object, Reason, Selection, json::FieldValue, kinds, rpc, time::Timestamp};
+use sampan_api::{
+    ApiError, Key, Object, Reason, Selection, kinds, rpc,
+    time::Timestamp,
+    views::{NodeMetrics, PodMetrics, PodSpec},
+};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -36,7 +40,9 @@ impl Reader {
     pub(super) async fn get_metrics(&self, key: &Key) -> Result<rpc::Object, ApiError> {
         let of = Key::new(measured(&key.resource).unwrap_or_default(), &key.namespace, &key.name);
         let object = self.replica.snapshot().require(&of)?;
-        let (node, now) = (node_of(&object), self.replica.now_millis());
+        let node = node_of(&object);
+        let now = self.replica.now_millis();
+
         let samples = if node.is_empty() {
             None
         } else {
@@ -57,12 +63,15 @@ impl Reader {
         let objects: Vec<(String, Arc<Object>)> = state.list(&stored).map(|(_, one)| (node_of(&one), one)).collect();
         let revision = state.revision();
         drop(state);
+
         let mut nodes: Vec<&str> = objects.iter().map(|(node, _)| node.as_str()).collect();
         nodes.retain(|node| !node.is_empty());
         nodes.sort_unstable();
         nodes.dedup();
         let samples = join_all(nodes.iter().map(|node| self.sample(node)).collect::<Vec<_>>()).await;
-        let (samples, now): (BTreeMap<_, _>, _) = (nodes.into_iter().zip(samples).collect(), self.replica.now_millis());
+        let samples: BTreeMap<_, _> = nodes.into_iter().zip(samples).collect();
+
+        let now = self.replica.now_millis();
         let metrics = objects.iter().filter_map(|(node, object)| {
             let samples = samples.get(node.as_str())?.as_ref().ok()?;
             samples.metrics(&selection.resource, object, now)
@@ -94,29 +103,31 @@ impl Reader {
 fn node_of(object: &Object) -> String {
     match object.kind.as_str() {
         "Node" => object.metadata.name.clone(),
-        _ => object.field_value("spec")["nodeName"].text().to_owned(),
+        _ => PodSpec::new(&object.field_value("spec")).node_name().to_owned(),
     }
 }
 
 impl Samples {
     /// Returns the metrics of a pod or a node, if both samples have its figures.
     fn metrics(&self, resource: &str, of: &Object, now_ms: u64) -> Option<rpc::Object> {
-        let (namespace, name) = (&of.metadata.namespace, &of.metadata.name);
+        let namespace = &of.metadata.namespace;
+        let name = &of.metadata.name;
         let mut metrics = Object::new(kinds::of_resource(resource)?, namespace, name);
         if of.kind == "Node" {
             let Samples { first, second } = self;
             metrics.set_field(
-                "usage",
+                NodeMetrics::USAGE.name,
                 &self.usage(first.cpu_micros, second.cpu_micros, second.memory_bytes)?,
             );
         } else {
-            metrics.set_field("containers", &self.containers(&of.metadata.uid)?);
+            metrics.set_field(PodMetrics::CONTAINERS.name, &self.containers(&of.metadata.uid)?);
         }
+
         let now = Timestamp::from_millis(now_ms);
         metrics.metadata.labels.clone_from(&of.metadata.labels);
         metrics.metadata.creation_timestamp = Some(now);
-        metrics.set_field("timestamp", &now);
-        metrics.set_field("window", &format!("{}ms", self.window_ms()));
+        metrics.set_field(PodMetrics::TIMESTAMP.name, &now);
+        metrics.set_field(PodMetrics::WINDOW.name, &format!("{}ms", self.window_ms()));
         Some(rpc::Object::new(&Key::new(resource, namespace, name), &metrics))
     }
 

@@ -10,7 +10,7 @@ use super::{
     change::check_uid,
     coredns, hooks,
 };
-use sampan_api::{ApiError, Cause, Key, KindInfo, Object, Operation, Write, kinds, time::Timestamp};
+use sampan_api::{ApiError, Cause, Key, KindInfo, Object, Operation, Write, kinds, time::Timestamp, views::ObjectMeta};
 use sampan_custom::KindVersion;
 use sampan_kinds::{Document, admission, check_depth, client_rules, pod, strategy_of, validate};
 use sampan_patch::{difference, field_manager, planned};
@@ -55,7 +55,8 @@ pub struct PlanAdmission<'a> {
 impl<'a> PlanAdmission<'a> {
     /// Creates the admission of a plan with these writes.
     pub fn new(writes: &[Write], state: &'a Snapshot) -> Self {
-        let (mut seen, mut repeated) = (HashSet::new(), HashMap::new());
+        let mut seen = HashSet::new();
+        let mut repeated = HashMap::new();
         for write in writes {
             let changes_object = match write.operation {
                 Operation::Create(_) | Operation::Replace(_) | Operation::Merge(_) => true,
@@ -88,19 +89,16 @@ impl<'a> PlanAdmission<'a> {
         if let Some(kind) = state.custom_kind(&write.key.resource) {
             return self.write_custom(kind, write);
         }
+
         let key = &write.key;
         let kind = check_key(key)?;
         let check_status = |status: &Value| {
-            let stored = || {
-                state
-                    .get(key)
-                    .map(|stored| stored.field_value("status"))
-                    .unwrap_or_default()
-            };
-            validate::planned_status(kind, &key.name, status, stored)
+            let stored = || state.get(key).map(|stored| stored.field_value("status"));
+            validate::planned_status(kind, &key.name, status, || stored().unwrap_or_default())
         };
         let hooks = hooks::of(&key.resource);
         (hooks.allow_planned)(write)?;
+
         match &mut write.operation {
             Operation::Create(object) => {
                 self.create(key, object, json)?;
@@ -128,15 +126,9 @@ impl<'a> PlanAdmission<'a> {
             Operation::Delete(options) => admission::check_deletion(key, options.propagation)?,
             Operation::Bind(_) => {}
         }
+
         // Managed fields are written as a whole, so they must not have changed since they were read.
-        let writes_managers = match &write.operation {
-            Operation::Replace(object) => {
-                !object.metadata.managed_fields.is_empty() && object.metadata.resource_version == 0
-            }
-            Operation::Merge(patch) => patch["metadata"].get("managedFields").is_some(),
-            _ => false,
-        };
-        if writes_managers && write.expect == 0 {
+        if sets_managed_fields(&write.operation) && write.expect == 0 {
             write.expect = self.state.get(key).map_or(0, |stored| stored.metadata.resource_version);
         }
         Ok(())
@@ -225,6 +217,7 @@ impl<'a> PlanAdmission<'a> {
             return Ok(());
         };
         let merged = planned::merged(&stored, patch)?;
+
         let has_managers = !stored.metadata.managed_fields.is_empty();
         let is_free = !has_managers && !(strategy_of(&key.resource).guards_metadata)(&stored, &merged);
         if planned::names_only_metadata(patch) && is_free && !self.is_of_client {
@@ -232,22 +225,38 @@ impl<'a> PlanAdmission<'a> {
             self.remember(key, &merged);
             return Ok(());
         }
-        let (before, mut next) = (Document::from(&*stored), Document::from(&merged));
+
+        let before = Document::from(&*stored);
+        let mut next = Document::from(&merged);
         admission::normalize(&mut next);
         self.check_author(key, Some(&before), &mut next)?;
         check(key, Some(&before), &mut next, self.state)?;
         pod::ephemeral::refuse_new(key, Some(&before), &next)?;
+
         let mut next = next.into_object();
         (hooks::of(&key.resource).check_planned)(key, &next, self.state)?;
         if !planned::is_applied(patch) {
             record_update(None, &stored, &mut next)?;
         }
+
         let is_same = next.fields.same(&merged.fields, |name| name != "status");
         if !is_same || next.metadata != merged.metadata {
             *patch = difference(&stored.to_value(), &next.to_value());
         }
         self.remember(key, &next);
         Ok(())
+    }
+}
+
+/// Returns whether an operation sets managed fields without naming the revision that they were read at.
+fn sets_managed_fields(operation: &Operation) -> bool {
+    match operation {
+        Operation::Replace(object) => {
+            !object.metadata.managed_fields.is_empty() && object.metadata.resource_version == 0
+        }
+        // Null counts, since it removes them.
+        Operation::Merge(patch) => patch["metadata"].get(ObjectMeta::MANAGED_FIELDS.name).is_some(),
+        _ => false,
     }
 }
 

@@ -4,6 +4,7 @@ use futures::future::BoxFuture;
 use sampan_api::{
     ApiError, Cause, Key, Object, Write,
     plugin::{Mode, PluginSpec},
+    views::{self, Plugin},
 };
 use sampan_kinds::Document;
 use sampan_plugin_host::modes::SlotPlugin;
@@ -33,7 +34,12 @@ pub trait PluginWrites: Send + Sync {
 /// manifest that is applied again must not bring a failed version back.
 pub(super) fn end_rollback(change: &Change<'_>, stored: &mut Document, next: &Document) {
     let is_edit = |manager: &str| !APPLYING_MANAGERS.iter().any(|part| manager.contains(part));
-    if !change.is_of_status() && change.manager.is_some_and(is_edit) && stored["spec"]["mode"] != next["spec"]["mode"] {
+    // The view would take a mode that is left out for the default one.
+    let is_mode_changed = || {
+        stored.get(Plugin::SPEC).json()[views::PluginSpec::MODE]
+            != next.get(Plugin::SPEC).json()[views::PluginSpec::MODE]
+    };
+    if !change.is_of_status() && change.manager.is_some_and(is_edit) && is_mode_changed() {
         stored.remove("status");
     }
 }
@@ -51,6 +57,7 @@ pub fn check_planned(key: &Key, next: &Object, state: &Snapshot) -> Result<(), A
         let message = "a plan cannot change it: patch or apply the plugin";
         return Err(invalid(&key.name, "spec.image", message));
     }
+
     if spec.mode != Mode::Active {
         return Ok(());
     }

@@ -9,6 +9,7 @@ use sampan_api::{
     json::FieldValue,
     rbac::{ALL, Action, ResourceAction, Rule},
     rpc::{self, write_response::Outcome},
+    views::{self, ResourceAttributes, SubjectAccessReviewStatus, SubjectRulesReviewStatus},
 };
 use sampan_auth::{
     authorization::{self, Decision},
@@ -66,71 +67,85 @@ fn text(value: &Option<String>) -> &str {
     value.as_deref().unwrap_or_default()
 }
 
+/// Returns the status of one of the three kinds of access review.
 fn access(caller: &Identity, review: &Object, state: &Snapshot) -> Result<Value, ApiError> {
     let spec: SubjectAccessReviewSpec = review.field("spec")?;
-    let wrong = |field: &str, message: &str| {
-        let (field, message) = (format!("spec.{field}"), message.to_owned());
-        Err(validate::invalid(review, vec![Cause { field, message }]))
-    };
-    let (is_local, namespace) = (
-        review.kind == "LocalSubjectAccessReview",
-        review.metadata.namespace.as_str(),
-    );
-    let action = match (&spec.resource_attributes, &spec.non_resource_attributes) {
-        (Some(on), None) if is_local && text(&on.namespace) != namespace => {
-            return wrong("resourceAttributes.namespace", "must match metadata.namespace");
+    let action = action_of(review, &spec)?;
+
+    let named = Identity::new(text(&spec.user).to_owned(), spec.groups.clone().unwrap_or_default());
+    let who = match review.kind.as_str() {
+        "SelfSubjectAccessReview" => caller,
+        _ if named == Identity::default() => {
+            return Err(invalid(
+                review,
+                "user",
+                "at least one of user or group must be specified",
+            ));
         }
-        (Some(on), None) => Action::Resource(ResourceAction {
+        _ => &named,
+    };
+
+    let given = review.field_value("spec");
+    let on = views::SubjectAccessReviewSpec::new(&given).resource_attributes();
+    check_selector(review, ResourceAttributes::FIELD_SELECTOR.name, on.field_selector())?;
+    check_selector(review, ResourceAttributes::LABEL_SELECTOR.name, on.label_selector())?;
+
+    let decision = match who.node() {
+        Some(node) if lists_pods_of(node, &action, on.field_selector()) => Decision::Allowed,
+        _ => authorization::decide(who, &action, state),
+    };
+
+    let mut status = json!({"allowed": decision.is_allowed()});
+    if let Some(reason) = Some(decision.reason()).filter(|reason| !reason.is_empty()) {
+        status[SubjectAccessReviewStatus::REASON] = reason.into();
+    }
+    if matches!(decision, Decision::Denied(_)) {
+        status[SubjectAccessReviewStatus::DENIED] = true.into();
+    }
+    Ok(status)
+}
+
+/// Returns the refusal of a field in a review's spec.
+fn invalid(review: &Object, field: &str, message: &str) -> ApiError {
+    validate::invalid(review, vec![Cause::new(format!("spec.{field}"), message)])
+}
+
+/// Returns the action that an access review asks about.
+fn action_of<'a>(review: &Object, spec: &'a SubjectAccessReviewSpec) -> Result<Action<'a>, ApiError> {
+    let wrong = |field: &str, message: &str| Err(invalid(review, field, message));
+    let is_local = review.kind == "LocalSubjectAccessReview";
+
+    match (&spec.resource_attributes, &spec.non_resource_attributes) {
+        (Some(on), None) if is_local && text(&on.namespace) != review.metadata.namespace => {
+            wrong("resourceAttributes.namespace", "must match metadata.namespace")
+        }
+        (Some(on), None) => Ok(Action::Resource(ResourceAction {
             verb: text(&on.verb),
             group: text(&on.group),
             resource: text(&on.resource),
             subresource: text(&on.subresource),
             namespace: text(&on.namespace),
             name: text(&on.name),
-        }),
-        (None, Some(_)) if is_local => return wrong("nonResourceAttributes", "disallowed on this kind of request"),
-        (None, Some(on)) => Action::Path {
+        })),
+        (None, Some(_)) if is_local => wrong("nonResourceAttributes", "disallowed on this kind of request"),
+        (None, Some(on)) => Ok(Action::Path {
             verb: text(&on.verb),
             path: text(&on.path),
-        },
-        _ => {
-            return wrong(
-                "resourceAttributes",
-                "exactly one of nonResourceAttributes or resourceAttributes must be specified",
-            );
-        }
-    };
-    let named = Identity::new(text(&spec.user).to_owned(), spec.groups.clone().unwrap_or_default());
-    let who = match review.kind.as_str() {
-        "SelfSubjectAccessReview" => caller,
-        _ if named == Identity::default() => return wrong("user", "at least one of user or group must be specified"),
-        _ => &named,
-    };
-    let given = review.field_value("spec");
-    let on = &given["resourceAttributes"];
-    for name in ["fieldSelector", "labelSelector"] {
-        let selector = &on[name];
-        if !selector.is_null()
-            && selector["rawSelector"].text().is_empty() == selector["requirements"].items().is_empty()
-        {
-            return wrong(
-                &format!("resourceAttributes.{name}"),
-                "needs either rawSelector or requirements",
-            );
-        }
+        }),
+        _ => wrong(
+            "resourceAttributes",
+            "exactly one of nonResourceAttributes or resourceAttributes must be specified",
+        ),
     }
-    let decision = match who.node() {
-        Some(node) if lists_pods_of(node, &action, &on["fieldSelector"]) => Decision::Allowed,
-        _ => authorization::decide(who, &action, state),
-    };
-    let mut status = json!({"allowed": decision.is_allowed()});
-    if let Some(reason) = Some(decision.reason()).filter(|reason| !reason.is_empty()) {
-        status["reason"] = reason.into();
+}
+
+/// Checks that a selector has exactly one of its two forms. The schema does not describe its fields.
+fn check_selector(review: &Object, name: &str, selector: &Value) -> Result<(), ApiError> {
+    if selector.is_null() || selector["rawSelector"].text().is_empty() != selector["requirements"].items().is_empty() {
+        return Ok(());
     }
-    if matches!(decision, Decision::Denied(_)) {
-        status["denied"] = true.into();
-    }
-    Ok(status)
+    let field = format!("resourceAttributes.{name}");
+    Err(invalid(review, &field, "needs either rawSelector or requirements"))
 }
 
 /// Returns whether a review asks for a list or a watch of only the pods on one node.
@@ -150,33 +165,35 @@ fn rules(who: &Identity, review: &Object, state: &Snapshot) -> Result<Value, Api
     if text(&spec.namespace).is_empty() {
         return Err(ApiError::bad_request("no namespace on request: set spec.namespace"));
     }
-    let (mut on_objects, mut on_paths): (Vec<Value>, Vec<Value>) = Default::default();
+
+    let mut on_objects = Vec::new();
+    let mut on_paths = Vec::new();
     // `system:masters` has all rights even without its binding.
     if who.is_in(MASTERS) {
         on_objects.push(json!({"verbs": [ALL], "apiGroups": [ALL], "resources": [ALL]}));
         on_paths.push(json!({"verbs": [ALL], "nonResourceURLs": [ALL]}));
     }
+
     let mut seen = std::collections::HashSet::<&Rule>::new();
     for grant in authorization::grants(who, text(&spec.namespace), state) {
         let is_effective = |rule: &&Rule| rule.paths.is_empty() || grant.namespace.is_empty();
         for rule in grant.rules.iter().filter(is_effective).filter(|rule| seen.insert(rule)) {
-            let (list, rule) = (
-                if rule.paths.is_empty() {
-                    &mut on_objects
-                } else {
-                    &mut on_paths
-                },
-                json!(rule),
-            );
+            let list = if rule.paths.is_empty() {
+                &mut on_objects
+            } else {
+                &mut on_paths
+            };
+            let rule = json!(rule);
             if list.first() != Some(&rule) {
                 list.push(rule);
             }
         }
     }
+
     let mut status =
         json!({"resourceRules": on_objects, "nonResourceRules": on_paths, "incomplete": who.node().is_some()});
     if who.node().is_some() {
-        status["evaluationError"] = "the fixed rights of nodes are not listed".into();
+        status[SubjectRulesReviewStatus::EVALUATION_ERROR] = "the fixed rights of nodes are not listed".into();
     }
     Ok(status)
 }

@@ -4,7 +4,7 @@ use super::{
     change::{Change, check_uid},
     manifest::Manifest,
     rights,
-    subresources::Subresource,
+    subresources::{Subresource, given_replicas},
 };
 use crate::request_span;
 use futures::FutureExt;
@@ -31,6 +31,7 @@ impl Writer {
         };
         request_span::record_object(&key);
         rights::authorize_apply(&self.replica, who, &key, &request.subresource)?;
+
         let (document, metadata) = parse(request)?;
         if request.subresource == "scale" {
             return self.apply_scale(who, request, &document.into_object()).boxed().await;
@@ -84,6 +85,7 @@ impl Writer {
             dry_run: request.dry_run,
             ..Change::new(key.clone(), Verb::Patch)
         };
+
         if !request.subresource.is_empty() {
             let subresource = Some(Subresource::named(&request.subresource, &key, custom.as_ref())?);
             if subresource != Some(Subresource::Status) {
@@ -98,7 +100,12 @@ impl Writer {
             change.subresource = subresource;
             return self.change(who, change, next).await;
         }
-        let (key, document, apply, change) = (&key, &document, &apply, &change);
+
+        // The future of each attempt takes only these references.
+        let key = &key;
+        let document = &document;
+        let apply = &apply;
+        let change = &change;
         let write = |stored: Option<Arc<Object>>| async move {
             if let Some(stored) = stored {
                 authorization::check(who, Verb::Patch, key, &self.replica.shared_snapshot())?;
@@ -134,7 +141,8 @@ impl Writer {
             dry_run: request.dry_run,
             ..Change::new(key.clone(), Verb::Patch)
         };
-        let has_replicas = !scale.field_value("spec")["replicas"].is_null();
+
+        let has_replicas = !given_replicas(scale).is_null();
         let next = |stored: &Object| {
             check_uid(&key, &scale.metadata.uid, stored)?;
             let scaled = has_replicas.then(|| subresource.update(stored, scale, custom.as_ref()));

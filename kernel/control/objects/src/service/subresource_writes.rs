@@ -14,6 +14,7 @@ use sampan_api::{
     plan::Binding,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
+    views::{ObjectReference, PodCondition, PodStatus},
 };
 use sampan_auth::{
     authorization::{self, Verb},
@@ -39,6 +40,7 @@ impl Writer {
             ..Change::new(key, Verb::Update)
         };
         change.authorize(who, &self.replica.snapshot())?;
+
         check_depth(&request.json)?;
         let given = Object::from_json(&request.json)?;
         let view = |stored: &Object| {
@@ -76,8 +78,11 @@ impl Writer {
         subresource: Subresource,
         given: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
     ) -> Written {
-        let (key, custom) = (change.key.clone(), change.custom.clone());
-        let (unknown, warnings) = (change.unknown, parking_lot::Mutex::new(Vec::new()));
+        let key = change.key.clone();
+        let custom = change.custom.clone();
+        let unknown = change.unknown;
+        let warnings = parking_lot::Mutex::new(Vec::new());
+
         let next = |stored: &Object| {
             let given = given(stored)?;
             if subresource == Subresource::Scale && unknown != rpc::FieldValidation::Unspecified {
@@ -90,6 +95,7 @@ impl Writer {
             }
             subresource.update(stored, &given, custom.as_ref())
         };
+
         let mut written = self.change_part(who, change, next).await?;
         written.warnings.extend(warnings.into_inner());
         Ok(written)
@@ -102,7 +108,10 @@ impl Writer {
         change: Change<'_>,
         next: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
     ) -> Written {
-        let (key, custom, subresource) = (change.key.clone(), change.custom.clone(), change.subresource);
+        let key = change.key.clone();
+        let custom = change.custom.clone();
+        let subresource = change.subresource;
+
         let mut written = self.change(who, change, next).await?;
         if let Some(object) = written
             .object
@@ -128,27 +137,21 @@ impl Writer {
     async fn bind(&self, who: &Identity, key: Key, request: &rpc::CreateRequest) -> Written {
         let state = self.replica.snapshot();
         authorization::check_subresource(who, Verb::Create, &key, "binding", &state)?;
+
         check_depth(&request.json)?;
         let binding = Object::from_json(&request.json)?;
         let target = binding.field_value("target");
-        let Some(node) = target["name"].as_str().filter(|name| !name.is_empty()) else {
-            let cause = Cause::new("target.name", "required");
-            return Err(validate::invalid(&binding, vec![cause]));
-        };
-        if !matches!(target["kind"].as_str(), None | Some("" | "Node")) {
-            return Err(validate::invalid(
-                &binding,
-                vec![Cause::new("target.kind", "must be Node")],
-            ));
-        }
+        let node = node_of_binding(&binding, ObjectReference::new(&target))?;
         let pod = state.require(&key)?;
         check_uid(&key, &binding.metadata.uid, &pod)?;
+
         let review = sampan_admission::Request::create(who, &key, request.dry_run);
         let mut warnings = self
             .admission
             .chain(&state)
             .allow_binding(review, node, &binding.metadata)
             .await?;
+
         let copy = metadata_copy(&key, &binding.metadata, &state, &mut warnings)?;
         // The copy comes first, so that the node's topology labels replace those of the Binding.
         let plan = |writes: Vec<Write>| Plan::from(Vec::from_iter(copy.iter().cloned().chain(writes)));
@@ -171,6 +174,18 @@ impl Writer {
         }
         Ok(response(&key, None, Outcome::Created, warnings))
     }
+}
+
+/// Returns the name of the node that is a Binding's target.
+fn node_of_binding<'a>(binding: &Object, target: ObjectReference<'a>) -> Result<&'a str, ApiError> {
+    let cause = if target.name().is_empty() {
+        Cause::new("target.name", "required")
+    } else if !matches!(target.kind(), "" | "Node") {
+        Cause::new("target.kind", "must be Node")
+    } else {
+        return Ok(target.name());
+    };
+    Err(validate::invalid(binding, vec![cause]))
 }
 
 /// Returns the validated write that adds the labels and annotations of a Binding to its pod, if it has any.
@@ -199,12 +214,21 @@ fn metadata_copy(
 /// Returns the writes that leave a pod as Kubernetes does after a binding to a full node: there, and failed. It holds no resources.
 fn rejection(key: &Key, pod: &Object, node: &str, resource: &str) -> Vec<Write> {
     let stored = pod.field_value("status");
-    let others = sampan_api::pod_model::conditions::all(&stored).iter();
-    let others: Vec<_> = others.filter(|one| one["type"] != "PodScheduled").collect();
+    let conditions = PodStatus::new(&stored).conditions().iter();
+    let others = conditions.filter(|one| one.type_() != "PodScheduled");
+
     // An agent does not start a finished pod that has a start time.
-    let status = json!({"phase": "Failed", "reason": format!("OutOf{resource}"), "conditions": others,
-        "message": format!("Pod was rejected: Node didn't have enough resource: {resource}"),
-        "startTime": Timestamp::from_millis(sampan_replica::clock::now_millis())});
+    let now = Timestamp::from_millis(sampan_replica::clock::now_millis());
+    let status = PodStatus::builder()
+        .phase("Failed")
+        .reason(format!("OutOf{resource}"))
+        .message(format!(
+            "Pod was rejected: Node didn't have enough resource: {resource}"
+        ))
+        .conditions(Vec::from_iter(others.map(PodCondition::to_builder)))
+        .start_time(now.to_string())
+        .build();
+
     let operations = [
         Operation::MergeStatus(json!({"status": status})),
         Operation::Merge(json!({"spec": {"nodeName": node}})),

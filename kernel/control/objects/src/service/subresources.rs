@@ -2,6 +2,7 @@
 use sampan_api::{ApiError, Cause, Key, Object, Reason, kinds};
 use sampan_custom::{KindVersion, objects::set_value_at};
 use sampan_kinds::{Document, namespace, pod, validate};
+use serde_json::Value;
 
 /// A subresource that is a view of the stored object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +99,8 @@ pub fn missing(name: &str, key: &Key) -> ApiError {
 
 /// Returns the warnings about the unknown fields of a Scale, or an error if they are refused.
 pub fn unknown_in_scale(scale: &Object, wanted: sampan_api::rpc::FieldValidation) -> Result<Vec<String>, ApiError> {
-    let (scale, mut unknown) = (Document::from(scale), Vec::new());
+    let scale = Document::from(scale);
+    let mut unknown = Vec::new();
     for (part, value) in scale.iter() {
         let known: &[&str] = match part {
             "spec" => &["replicas"],
@@ -118,9 +120,14 @@ pub fn unknown_in_scale(scale: &Object, wanted: sampan_api::rpc::FieldValidation
     validate::unknown_fields(&scale, unknown, wanted)
 }
 
+/// Returns `spec.replicas` of a Scale, which has no schema.
+pub fn given_replicas(scale: &Object) -> Value {
+    scale.field_value("spec")["replicas"].clone()
+}
+
 /// Returns the replicas that a Scale asks for. Go's clients omit 0.
 fn replicas_of(scale: &Object) -> Result<i32, ApiError> {
-    let given = scale.field_value("spec")["replicas"].clone();
+    let given = given_replicas(scale);
     let number = given.as_i64().or(given.is_null().then_some(0));
     let replicas = number.and_then(|number| i32::try_from(number).ok());
     replicas.filter(|replicas| *replicas >= 0).ok_or_else(|| {

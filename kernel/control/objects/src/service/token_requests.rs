@@ -4,12 +4,12 @@ use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpe
 use sampan_admission::Request;
 use sampan_api::{
     ApiError, Cause, Key, Object, Reason,
-    json::FieldValue,
     rbac::{Action, ResourceAction},
     rpc::{self, write_response::Outcome},
     service_account::{AUTOMATIC_LIFETIME, DEFAULT_ACCOUNT, LIFETIMES},
     storage::{self, PodClaim},
     time::Timestamp,
+    views::{CSIDriverSpec, PersistentVolumeClaimSpec, PersistentVolumeSpec, PodSpec, VolumeProjection},
 };
 use sampan_auth::{
     audit,
@@ -20,7 +20,7 @@ use sampan_auth::{
 use sampan_kinds::{check_depth, pod, validate};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 
 /// Lifetime of a token whose request names none, in seconds.
@@ -35,10 +35,13 @@ const MAX_AUDIENCE_BYTES: usize = 8 << 10;
 impl Writer {
     pub(super) async fn request_token(&self, who: &Identity, key: Key, request: &rpc::CreateRequest) -> Written {
         rights::authorize_token(&self.replica, who, &key).await?;
+
         check_depth(&request.json)?;
         let mut answer = Object::from_json(&request.json)?;
-        (answer.api_version, answer.kind) = ("authentication.k8s.io/v1".to_owned(), "TokenRequest".to_owned());
+        "authentication.k8s.io/v1".clone_into(&mut answer.api_version);
+        "TokenRequest".clone_into(&mut answer.kind);
         let mut spec = read(&answer)?;
+
         let find = || objects_of(who, &key, &spec, &self.replica.snapshot());
         // This server may not have the pod or the account yet. Most requests need not wait for the leader.
         let (account, objects) = match find() {
@@ -46,6 +49,7 @@ impl Writer {
             found => found,
         }?;
         check_uid(&key, &answer.metadata.uid, &account)?;
+
         let accounts = &self.authenticator.accounts;
         let longest = accounts.max_lifetime().await?;
         let wanted = spec.expiration_seconds.unwrap_or(DEFAULT_LIFETIME);
@@ -57,34 +61,25 @@ impl Writer {
         let is_extended = lifetime == AUTOMATIC_LIFETIME
             && objects.iter().any(|object| object.kind == "Pod")
             && audiences.iter().all(|audience| accounts.is_own(audience));
-        (answer.metadata.name, answer.metadata.namespace) = (key.name.to_string(), key.namespace.to_string());
+
+        answer.metadata.name = key.name.to_string();
+        answer.metadata.namespace = key.namespace.to_string();
         answer.set_field("spec", &spec);
-        let review = Request {
-            subresource: "token",
-            ..Request::create(who, &key, request.dry_run)
-        };
-        let state = self.replica.snapshot();
-        let mut warnings = self
-            .admission
-            .chain(&state)
-            .allow(&review, || Some(answer.clone()))
-            .await?;
+        let mut warnings = self.admit_token_request(who, &key, &answer, request.dry_run).await?;
         if lifetime < wanted {
             warnings.push(format!(
                 "requested expiration of {wanted} seconds shortened to {lifetime} seconds"
             ));
         }
+
         let issued = (clock::now_millis() / 1000).cast_signed();
         let expires = issued + lifetime;
+        let extended = is_extended.then(|| issued + EXTENDED_LIFETIME.min(longest));
         let claims = Claims {
             account: &account,
             audiences: spec.audiences.as_deref().unwrap_or_default(),
             issued,
-            expires: Some(if is_extended {
-                issued + EXTENDED_LIFETIME.min(longest)
-            } else {
-                expires
-            }),
+            expires: extended.or(Some(expires)),
             warn_after: is_extended.then_some(expires),
             objects: &objects,
         };
@@ -93,9 +88,27 @@ impl Writer {
         } else {
             accounts.issue_requested(&claims, &self.replica.snapshot()).await?
         };
+
         let end = Timestamp::from_millis(expires.cast_unsigned() * 1000);
         answer.set_field("status", &json!({"token": token, "expirationTimestamp": end}));
         Ok(response(&key, Some(&answer), Outcome::Created, warnings))
+    }
+
+    /// Shows a completed TokenRequest to the admission chain, and returns its warnings.
+    async fn admit_token_request(
+        &self,
+        who: &Identity,
+        key: &Key,
+        completed: &Object,
+        dry_run: bool,
+    ) -> Result<Vec<String>, ApiError> {
+        let review = Request {
+            subresource: "token",
+            ..Request::create(who, key, dry_run)
+        };
+        let state = self.replica.snapshot();
+        let chain = self.admission.chain(&state);
+        chain.allow(&review, || Some(completed.clone())).await
     }
 }
 
@@ -116,8 +129,10 @@ fn read(request: &Object) -> Result<TokenRequestSpec, ApiError> {
         }
         _ => return Ok(spec),
     };
-    let (field, message) = (format!("spec.{field}"), message.to_owned());
-    Err(validate::invalid(request, vec![Cause { field, message }]))
+    Err(validate::invalid(
+        request,
+        vec![Cause::new(format!("spec.{field}"), message)],
+    ))
 }
 
 /// The account of a token, and its other objects.
@@ -131,11 +146,13 @@ fn objects_of(who: &Identity, key: &Key, spec: &TokenRequestSpec, state: &Snapsh
         .map(|reference| bound_object(key, reference, state));
     let pod = bound.iter().flatten().find(|object| object.kind == "Pod");
     let pod_spec = pod.map(|pod| pod.field_value("spec")).unwrap_or_default();
+    let pod_spec = PodSpec::new(&pod_spec);
     let account = state.get(key);
-    let is_for_own_pod = who.node().is_some_and(|node| pod_spec["nodeName"] == node);
+
+    let is_for_own_pod = pod_spec.has(PodSpec::NODE_NAME) && who.node() == Some(pod_spec.node_name());
     let is_needed = |audience: &str| {
-        mounts_token(&pod_spec, account.as_deref(), audience)
-            || pod.is_some_and(|pod| driver_requests_token(pod, &pod_spec, audience, state))
+        mounts_token(pod_spec, account.as_deref(), audience)
+            || pod.is_some_and(|pod| driver_requests_token(pod, pod_spec, audience, state))
             || may_request_audience(who, key, audience, state)
     };
     let is_allowed = match spec.audiences.as_deref().unwrap_or_default() {
@@ -152,15 +169,16 @@ fn objects_of(who: &Identity, key: &Key, spec: &TokenRequestSpec, state: &Snapsh
     } else {
         authorization::check_subresource(who, Verb::Create, key, "token", state)?;
     }
+
     let mut objects = Vec::from_iter(bound.transpose()?);
-    if !pod_spec.is_null() {
-        let name = pod_spec["serviceAccountName"].as_str().filter(|name| !name.is_empty());
+    if pod_spec.is_set() {
+        let name = Some(pod_spec.service_account_name()).filter(|name| !name.is_empty());
         let name = name.unwrap_or(DEFAULT_ACCOUNT);
         if name != &*key.name {
             let message = format!("cannot bind a token of {key} to a pod that runs with the ServiceAccount {name:?}");
             return Err(ApiError::bad_request(message));
         }
-        objects.extend(state.get(&Key::new("nodes", "", pod_spec["nodeName"].text())));
+        objects.extend(state.get(&Key::new("nodes", "", pod_spec.node_name())));
     }
     Ok((account.ok_or_else(|| ApiError::not_found(key))?, objects))
 }
@@ -190,14 +208,11 @@ fn bound_object(account: &Key, reference: &BoundObjectReference, state: &Snapsho
 }
 
 /// Returns whether a pod gets a token for this audience, by a volume of its own or by the automatic one.
-fn mounts_token(spec: &Value, account: Option<&Object>, audience: &str) -> bool {
-    let volumes = spec["volumes"].items().iter();
-    let sources = volumes
-        .filter_map(|volume| volume["projected"]["sources"].as_array())
-        .flatten();
-    let mut tokens = sources.filter_map(|source| source.get("serviceAccountToken"));
-    tokens.any(|token| token["audience"].text() == audience)
-        || (audience.is_empty() && pod::automounts(spec, account) != Some(false))
+fn mounts_token(spec: PodSpec<'_>, account: Option<&Object>, audience: &str) -> bool {
+    let sources = spec.volumes().iter().flat_map(|volume| volume.projected().sources());
+    let mut tokens = sources.map(VolumeProjection::service_account_token);
+    tokens.any(|token| token.is_set() && token.audience() == audience)
+        || (audience.is_empty() && pod::automounts(spec.json(), account) != Some(false))
 }
 
 /// Returns whether a role lets a node request tokens of an account for this audience, as credential providers need.
@@ -210,16 +225,19 @@ fn may_request_audience(who: &Identity, account: &Key, audience: &str, state: &S
 }
 
 /// Returns whether the CSIDriver of one of a pod's volumes has this audience in its `tokenRequests`.
-fn driver_requests_token(pod: &Object, spec: &Value, audience: &str, state: &Snapshot) -> bool {
-    let requests = |source: &Value| {
-        let driver = state.get(&Key::new(storage::CSI_DRIVERS, "", source["csi"]["driver"].text()));
+fn driver_requests_token(pod: &Object, spec: PodSpec<'_>, audience: &str, state: &Snapshot) -> bool {
+    let requests = |driver: &str| {
+        let driver = state.get(&Key::new(storage::CSI_DRIVERS, "", driver));
         let driver = driver.map(|driver| driver.field_value("spec")).unwrap_or_default();
-        let mut tokens = driver["tokenRequests"].items().iter();
-        tokens.any(|token| token["audience"].text() == audience)
+        let tokens = CSIDriverSpec::new(&driver).token_requests();
+        tokens.iter().any(|token| token.audience() == audience)
     };
     let mut persistent = PodClaim::of(pod).into_iter().filter_map(|claim| {
         let claim = state.get(&claim.key)?.field_value("spec");
-        state.get(&Key::new(storage::VOLUMES, "", claim["volumeName"].text()))
+        let volume = PersistentVolumeClaimSpec::new(&claim).volume_name();
+        Some(state.get(&Key::new(storage::VOLUMES, "", volume))?.field_value("spec"))
     });
-    spec["volumes"].items().iter().any(requests) || persistent.any(|volume| requests(&volume.field_value("spec")))
+
+    spec.volumes().iter().any(|volume| requests(volume.csi().driver()))
+        || persistent.any(|volume| requests(PersistentVolumeSpec::new(&volume).csi().driver()))
 }

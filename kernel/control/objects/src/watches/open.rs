@@ -77,6 +77,7 @@ impl Watches {
         self.replica.barrier().await?;
         let is_node = who.node().is_some();
         let _permit = OptionFuture::from(is_node.then(|| self.opening.acquire())).await;
+
         let filter = Arc::new(Filter {
             is_reduced: authorize(who, selection, &self.replica.snapshot())? != View::Whole,
             selection: selection.clone(),
@@ -84,6 +85,7 @@ impl Watches {
             patches: request.patches && conversion.is_none(),
             has_digest: request.digest.is_some() && conversion.is_none(),
         });
+
         let is_stored = conversion.is_none();
         let member = Member {
             filter: if is_stored {
@@ -95,20 +97,19 @@ impl Watches {
             inbox: Arc::default(),
         };
         let (subscription, start) = self.dispatchers.subscribe(&self.replica, member).await?;
-        let (shared, revision) = (start.shared.clone().filter(|_| is_stored), start.state.revision());
+        let shared = start.shared.clone().filter(|_| is_stored);
+        let revision = start.state.revision();
+
         let items = if is_node && shared.is_some() {
             &self.node_items
         } else {
             &self.recent_items
         };
         let first = first_events(who, &filter, request, start, items, &self.resumptions);
-        let outcome = match first {
-            Ok(First::List(_)) => "list",
-            Ok(_) => "resumed",
-            Err(_) => "expired",
-        };
-        metrics::STARTS.add([&selection.resource, outcome], 1);
-        let (first, (events, receiver)) = (first?, Queue::open());
+        count_start(&selection.resource, &first);
+        let first = first?;
+
+        let (events, receiver) = Queue::open();
         let has_fixed_rights =
             who.token.is_none() && ((is_node && selection.fields.name().is_none()) || who.is_in(MASTERS));
         let watcher = Watcher {
@@ -123,6 +124,7 @@ impl Watches {
             // Each watch polls a token of its own, so that they do not wait for one lock.
             serving: self.serving.child_token(),
         };
+
         let stop = watcher.serving.clone().drop_guard();
         tokio::spawn(async move { watcher.events.end(watcher.run(first, revision).await) });
         let encode = move |event: Queued| {
@@ -131,6 +133,15 @@ impl Watches {
         };
         Ok(receiver.map_ok(encode).boxed())
     }
+}
+
+fn count_start(resource: &str, first: &Result<First, ApiError>) {
+    let outcome = match first {
+        Ok(First::List(_)) => "list",
+        Ok(_) => "resumed",
+        Err(_) => "expired",
+    };
+    metrics::STARTS.add([resource, outcome], 1);
 }
 
 /// Returns the filter for stored custom objects. Of their fields, only the name is the same in all versions.
@@ -154,7 +165,8 @@ fn first_events(
     items: &Items,
     resumptions: &SharedResumptions,
 ) -> Result<First, ApiError> {
-    let (from, now) = (request.revision, start.state.revision());
+    let from = request.revision;
+    let now = start.state.revision();
     if from == 0 {
         return Ok(First::List(start));
     }
@@ -163,6 +175,7 @@ fn first_events(
             format!("revision {from} is ahead of the cluster's revision, {now}: the cluster was restored; list again");
         return Err(ApiError::new(Reason::Expired, message));
     }
+
     authorization::check_resumption(who, &filter.selection, from, &start.state)?;
     let Some(digest) = request.digest.filter(|_| filter.has_digest) else {
         return start.state.since(from).map(First::History);

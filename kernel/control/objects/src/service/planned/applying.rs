@@ -15,7 +15,8 @@ use sampan_state::Snapshot;
 /// # Errors
 /// If the kind is not known, or the manifest lacks its name or namespace.
 pub fn key_of(manifest: &Object, state: &Snapshot) -> Result<Key, ApiError> {
-    let (namespace, name) = (&manifest.metadata.namespace, &manifest.metadata.name);
+    let namespace = &manifest.metadata.namespace;
+    let name = &manifest.metadata.name;
     let (resource, is_namespaced) = match KindVersion::of_manifest(state, manifest)? {
         Some(custom) => (custom.resource().to_owned(), custom.definition().is_namespaced()),
         None => manifest
@@ -54,6 +55,7 @@ pub fn write(
         force: true,
         now,
     };
+
     let Some(stored) = state.get(key) else {
         return planned::applied(key, &apply, None);
     };
@@ -64,6 +66,7 @@ pub fn write(
     let Some(write) = planned::applied(key, &apply, Some(&converted))? else {
         return Ok(None);
     };
+
     // Admission may undo the whole difference, as with a quantity in another spelling, or a default of a custom kind.
     let mut admitted = write.clone();
     check_write(&mut admitted, state)?;
@@ -105,6 +108,7 @@ fn read(key: &Key, json: &[u8], state: &Snapshot) -> Result<(Object, Option<Kind
         Some(version) => custom::prune(version, &mut document, metadata)?,
         None => schema::check_document(document.kind_info()?, &document, &metadata),
     };
+
     let unknown = report
         .unknown
         .into_iter()
@@ -116,6 +120,7 @@ fn read(key: &Key, json: &[u8], state: &Snapshot) -> Result<(Object, Option<Kind
     if !causes.is_empty() {
         return Err(validate::invalid(&document.into_object(), causes));
     }
+
     document.metadata.namespace = key.namespace.to_string();
     // The keys of `stringData` are stored in `data`, and must be owned there to be removed later.
     if key.resource == "secrets" {

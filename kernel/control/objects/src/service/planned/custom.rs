@@ -16,19 +16,15 @@ impl PlanAdmission<'_> {
     /// As [`PlanAdmission::write`], for an object of this kind.
     pub(super) fn write_custom(&mut self, kind: &CustomKind, write: &mut Write) -> Result<(), ApiError> {
         let key = &write.key;
-        if kind.definition.is_namespaced() == key.namespace.is_empty() {
-            let rule = if key.namespace.is_empty() { "needs a" } else { "has no" };
-            return Err(ApiError::bad_request(format!(
-                "{key}: a {} {rule} namespace",
-                kind.definition.names.kind
-            )));
-        }
+        check_namespace(kind, key)?;
+
         let is_status = matches!(write.operation, Operation::ReplaceStatus(_) | Operation::MergeStatus(_));
         let is_applied = match &write.operation {
             Operation::Merge(patch) => planned::is_applied(patch),
             Operation::Replace(object) => planned::has_applied_fields(&object.metadata),
             _ => false,
         };
+
         let stored = || self.stored(key).ok_or_else(|| ApiError::not_found(key));
         let (stored, mut next) = match &mut write.operation {
             Operation::Delete(_) | Operation::Bind(_) => return Ok(()),
@@ -49,23 +45,9 @@ impl PlanAdmission<'_> {
                 (stored, Object::from_value(&value)?)
             }
         };
-        check_depths(&next, None)?;
-        check_uid(key, &next.metadata.uid, &stored)?;
-        let version = self.version_of(key, &next)?;
-        let mut stored = Object::clone(&stored);
-        version.convert_in_place(&mut stored)?;
-        version.schema().complete(&mut stored)?;
-        reset_protected_fields(&version, is_status, &stored, &mut next)?;
-        if !is_status {
-            let before = Document::from(&stored);
-            Document::edit(&mut next, |next| self.check_author(key, Some(&before), next))?;
-        }
-        check(key, Some(&stored), &mut next, self.state)?;
-        if !is_applied {
-            record_update(Some(&version), &stored, &mut next)?;
-        }
-        to_storage(&version, &mut next)?;
-        self.remember(key, &next);
+
+        self.replace_custom(key, &stored, &mut next, is_status, is_applied)?;
+
         // The replacement was made from this revision.
         if write.expect == 0 && next.metadata.resource_version == 0 {
             write.expect = stored.metadata.resource_version;
@@ -75,6 +57,38 @@ impl PlanAdmission<'_> {
         } else {
             Operation::Replace(next)
         };
+        Ok(())
+    }
+
+    /// Completes and validates the next form of a stored object, and converts it to the version in which it is stored.
+    fn replace_custom(
+        &mut self,
+        key: &Key,
+        stored: &Object,
+        next: &mut Object,
+        is_status: bool,
+        is_applied: bool,
+    ) -> Result<(), ApiError> {
+        check_depths(next, None)?;
+        check_uid(key, &next.metadata.uid, stored)?;
+
+        let version = self.version_of(key, next)?;
+        let mut stored = stored.clone();
+        version.convert_in_place(&mut stored)?;
+        version.schema().complete(&mut stored)?;
+
+        reset_protected_fields(&version, is_status, &stored, next)?;
+        if !is_status {
+            let before = Document::from(&stored);
+            Document::edit(next, |next| self.check_author(key, Some(&before), next))?;
+        }
+        check(key, Some(&stored), next, self.state)?;
+
+        if !is_applied {
+            record_update(Some(&version), &stored, next)?;
+        }
+        to_storage(&version, next)?;
+        self.remember(key, next);
         Ok(())
     }
 
@@ -116,6 +130,16 @@ impl PlanAdmission<'_> {
         }
         Ok(sets_managers)
     }
+}
+
+/// Checks that a key has a namespace if and only if its kind has namespaces.
+fn check_namespace(kind: &CustomKind, key: &Key) -> Result<(), ApiError> {
+    if kind.definition.is_namespaced() != key.namespace.is_empty() {
+        return Ok(());
+    }
+    let rule = if key.namespace.is_empty() { "needs a" } else { "has no" };
+    let kind = &kind.definition.names.kind;
+    Err(ApiError::bad_request(format!("{key}: a {kind} {rule} namespace")))
 }
 
 fn to_storage(version: &KindVersion, object: &mut Object) -> Result<(), ApiError> {
