@@ -1,7 +1,7 @@
 //! Keeps an APIService for each version of an API group that the servers serve themselves.
 use super::{AVAILABLE, ApiServiceSpec, METRICS, RESOURCE, key_of};
 use crate::{new_object, own_objects::conditions::Condition};
-use sampan_api::{ApiError, Operation, Plan, Selection, Write, definition, plan::Deletion};
+use sampan_api::{ApiError, Operation, Plan, Selection, Write, definition, plan::Deletion, views::APIServiceSpec};
 use sampan_objects::api_services::built_in;
 use sampan_replica::leader_loop::LeaderLoop;
 use sampan_state::{Snapshot, features};
@@ -46,7 +46,9 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
         reason: "Local",
         message: "Local APIServices are always available".to_owned(),
     };
-    let (mut missing, mut writes) = (served(state), Vec::new());
+
+    let mut missing = served(state);
+    let mut writes = Vec::new();
     for (key, object) in state.list(&Selection::of(RESOURCE)) {
         let spec = ApiServiceSpec::of(&object);
         let is_served = missing.remove(&spec.api_version()).is_some();
@@ -60,11 +62,13 @@ pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
             writes.push(deletion.expecting(object.metadata.resource_version));
         }
     }
+
     for (api_version, (priority, label)) in missing {
-        let (key, version) = (key_of(&api_version), api_version.rsplit('/').next());
+        let key = key_of(&api_version);
+        let version = api_version.rsplit('/').next();
         let mut spec = json!({"version": version, "groupPriorityMinimum": priority, "versionPriority": 100});
         if let Some((group, _)) = api_version.split_once('/') {
-            spec["group"] = group.into();
+            spec[APIServiceSpec::GROUP] = group.into();
         }
         let mut object = new_object(RESOURCE, &key.name)?.with_field("spec", &spec);
         object.set_field("status", &json!({"conditions": [available.to_value()]}));

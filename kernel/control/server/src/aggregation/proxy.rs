@@ -80,10 +80,9 @@ fn authorized(
     who: &Identity,
     request: &rpc::ExtensionRequest,
 ) -> Result<ApiServiceSpec, ApiError> {
-    let (info, state) = (
-        RequestInfo::new(&request.method, &request.target),
-        extensions.replica.snapshot(),
-    );
+    let info = RequestInfo::new(&request.method, &request.target);
+    let state = extensions.replica.snapshot();
+
     let segments: Vec<&str> = info
         .path()
         .strip_suffix('/')
@@ -107,6 +106,7 @@ fn authorized(
             ));
         }
     };
+
     authorization::check_action(who, &info.action(), &state)?;
     let key = key_of(&api_version);
     let object = state.require(&key)?;
@@ -139,9 +139,11 @@ async fn send(
             spec.api_version()
         ))
     };
+
     check_names(who)?;
     let request = as_user(who, request)
         .map_err(|error| ApiError::bad_request(format!("the request cannot be sent on: {error}")))?;
+
     let config = spec.client_config();
     let sending = extensions.webhooks.send_to_extension(&config, request);
     let sent = tokio::time::timeout(RESPONSE_TIMEOUT, sending).await;
@@ -151,16 +153,16 @@ async fn send(
     if response.status().is_redirection() && response.headers().contains_key(header::LOCATION) {
         return Err(failed(&"it answered with a redirect, which is not permitted"));
     }
+
     let head = rpc::ExtensionResponse {
         status: response.status().as_u16().into(),
         headers: forwarded_headers(response.headers()),
         data: Bytes::new(),
     };
-    let (serving, replica, token) = (
-        extensions.serving.clone(),
-        extensions.replica.clone(),
-        who.token.clone(),
-    );
+
+    let serving = extensions.serving.clone();
+    let replica = extensions.replica.clone();
+    let token = who.token.clone();
     // A watch ends with its token, as those of other kinds do.
     let end = serving.run_until_cancelled_owned(async move {
         match token {
@@ -168,6 +170,7 @@ async fn send(
             None => std::future::pending().await,
         }
     });
+
     let parts = (response.into_body().into_data_stream(), lease, extensions);
     let body = stream::try_unfold(parts, |(mut body, lease, extensions)| async move {
         match body.next().await {

@@ -1,6 +1,11 @@
 //! The leader's part in CertificateSigningRequests: it signs the approved ones for clients of the cluster.
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::{Object, Operation, Plan, Write, json::FieldValue, pod_model::conditions, time::Timestamp};
+use sampan_api::{
+    Object, Operation, Plan, Write,
+    pod_model::conditions,
+    time::Timestamp,
+    views::{CertificateSigningRequestCondition, CertificateSigningRequestSpec, CertificateSigningRequestStatus},
+};
 use sampan_auth::pki::{Authority, PkiError, RequestError, SigningRequest};
 use sampan_kinds::certificate_signing_request::{
     APPROVED, CLIENT_SIGNER, DENIED, FAILED, RESOURCE, certificate, has_condition, request_pem,
@@ -38,7 +43,7 @@ fn is_due(request: &Object) -> bool {
     let status = request.field_value("status");
     has_condition(&status, APPROVED)
         && !is_settled(&status)
-        && request.field_value("spec")["signerName"] == CLIENT_SIGNER
+        && CertificateSigningRequestSpec::new(&request.field_value("spec")).signer_name() == CLIENT_SIGNER
 }
 
 fn signatures(authority: &Authority, state: &Snapshot, changed: &Changed) -> Vec<Plan> {
@@ -48,21 +53,31 @@ fn signatures(authority: &Authority, state: &Snapshot, changed: &Changed) -> Vec
             continue;
         }
         let status = match issue(authority, &request) {
-            Ok(pem) => json!({"certificate": STANDARD.encode(pem)}),
-            Err(error) => {
-                let now = Timestamp::from_millis(clock::now_millis());
-                let mut all = conditions::all(&request.field_value("status")).to_vec();
-                all.push(json!({
-                    "type": FAILED, "status": "True", "reason": "SignerValidationFailure", "message": error.to_string(),
-                    "lastUpdateTime": now, "lastTransitionTime": now,
-                }));
-                json!({"conditions": all})
-            }
+            Ok(pem) => CertificateSigningRequestStatus::builder()
+                .certificate(STANDARD.encode(pem))
+                .build(),
+            Err(error) => failed(&request, &error),
         };
         let write = Write::new(key, Operation::MergeStatus(json!({"status": status})));
         plans.push(write.expecting(request.metadata.resource_version).into());
     }
     plans
+}
+
+/// Returns the patch of a request's status that adds the condition `Failed`.
+fn failed(request: &Object, error: &SigningError) -> Value {
+    let now = Timestamp::from_millis(clock::now_millis()).to_string();
+    let failure = CertificateSigningRequestCondition::builder()
+        .type_(FAILED)
+        .status("True")
+        .reason("SignerValidationFailure")
+        .message(error.to_string())
+        .last_update_time(&now)
+        .last_transition_time(&now);
+
+    let mut all = conditions::all(&request.field_value("status")).to_vec();
+    all.push(failure.build());
+    json!({CertificateSigningRequestStatus::CONDITIONS: all})
 }
 
 /// The message of the condition `Failed`.
@@ -81,15 +96,20 @@ enum SigningError {
 /// Returns the certificate in PEM.
 fn issue(authority: &Authority, request: &Object) -> Result<String, SigningError> {
     let spec = request.field_value("spec");
-    let usages = Vec::from_iter(spec["usages"].strings());
+    let spec = CertificateSigningRequestSpec::new(&spec);
+    let usages = spec.usages().to_vec();
     if let Some(usage) = usages.iter().find(|usage| !CLIENT_USAGES.contains(usage)) {
         return Err(SigningError::Usage((*usage).to_owned()));
     }
     if !usages.contains(&CLIENT_AUTH) {
         return Err(SigningError::MissingUsage(CLIENT_AUTH));
     }
-    let parsed = SigningRequest::parse(&request_pem(&spec))?;
-    let life = spec["expirationSeconds"].as_u64().map(Duration::from_secs);
+
+    let parsed = SigningRequest::parse(&request_pem(spec.json()))?;
+    let seconds = spec
+        .expiration_seconds()
+        .and_then(|seconds| u64::try_from(seconds).ok());
+    let life = seconds.map(Duration::from_secs);
     let enciphers = usages.contains(&KEY_ENCIPHERMENT);
     Ok(authority.sign_request(&parsed, &request.metadata.uid, life, enciphers)?)
 }

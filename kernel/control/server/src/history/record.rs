@@ -4,6 +4,7 @@ use sampan_api::{
     json::FieldValue,
     pod_model::well_known::LAST_APPLIED,
     rpc::{FieldChange, HistoryRecord, history_record::Action},
+    views::Secret,
 };
 use sampan_state::{Event, EventKind};
 use serde_json::{Value, json};
@@ -48,6 +49,7 @@ pub fn fill(record: &mut HistoryRecord, event: &Event) -> bool {
             }
         }
     };
+
     let key = record.key.get_or_insert_default();
     (*event.key.resource).clone_into(&mut key.resource);
     (*event.key.namespace).clone_into(&mut key.namespace);
@@ -61,7 +63,8 @@ pub fn fill(record: &mut HistoryRecord, event: &Event) -> bool {
 /// Returns whether an object has the manifest of a Secret in it, as a federation's Work may.
 fn embeds_secret(object: &Object) -> bool {
     fn has_secret(value: &Value) -> bool {
-        let is_secret = value["kind"] == "Secret" && !(value["data"].is_null() && value["stringData"].is_null());
+        let secret = Secret::new(value);
+        let is_secret = secret.kind() == "Secret" && (secret.has(Secret::DATA) || secret.has(Secret::STRING_DATA));
         is_secret
             || value
                 .entries()
@@ -89,7 +92,8 @@ impl Differences {
     }
 
     fn of_objects(&mut self, before: &Object, after: &Object) {
-        let (old, new) = (&before.metadata, &after.metadata);
+        let old = &before.metadata;
+        let new = &after.metadata;
         if old.labels != new.labels {
             self.compare("metadata.labels", &json!(old.labels), &json!(new.labels));
         }
@@ -111,6 +115,7 @@ impl Differences {
             });
             self.compare("metadata.ownerReferences", &old, &new);
         }
+
         let names = before.fields.iter().chain(after.fields.iter()).map(|(name, _)| name);
         for name in names.filter(|name| *name != "status").collect::<BTreeSet<_>>() {
             let [old, new] = [before, after].map(|object| object.fields.get(name).map(|raw| raw.get()));

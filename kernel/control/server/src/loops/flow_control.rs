@@ -1,7 +1,7 @@
 //! The loops of flow control. Each server follows the objects. The leader creates those that every cluster has, and keeps the
 //! condition `Dangling`.
 use crate::{new_object, own_objects::conditions::Condition};
-use sampan_api::{ApiError, Key, Operation, Plan, Write, json::FieldValue};
+use sampan_api::{ApiError, Key, Operation, Plan, Write, views::FlowSchemaSpec};
 use sampan_auth::pki::{AUTHENTICATED, MASTERS};
 use sampan_objects::flow_control::{FlowControl, LEVELS, SCHEMAS};
 use sampan_replica::{
@@ -61,7 +61,9 @@ fn schemas() -> [(&'static str, Value); 6] {
     };
     let leases = json!({"subjects": [system], "resourceRules": [{"verbs": ["get", "create", "update"],
         "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": ["*"]}]});
-    let (accounts, users) = (group("system:serviceaccounts"), group(AUTHENTICATED));
+    let accounts = group("system:serviceaccounts");
+    let users = group(AUTHENTICATED);
+
     [
         ("exempt", 1, "exempt", "", everything(group(MASTERS))),
         ("system-leader-election", 100, "leader-election", "ByUser", leases),
@@ -80,14 +82,14 @@ fn schemas() -> [(&'static str, Value); 6] {
         let mut spec =
             json!({"matchingPrecedence": precedence, "priorityLevelConfiguration": {"name": level}, "rules": [rule]});
         if !method.is_empty() {
-            spec["distinguisherMethod"] = json!({"type": method});
+            spec[FlowSchemaSpec::DISTINGUISHER_METHOD] = json!({"type": method});
         }
         (name, spec)
     })
 }
 
-fn dangling(schema: &Value, level_exists: impl FnOnce(&str) -> bool) -> Condition {
-    let level = schema["priorityLevelConfiguration"]["name"].text();
+fn dangling(spec: &Value, level_exists: impl FnOnce(&str) -> bool) -> Condition {
+    let level = FlowSchemaSpec::new(spec).priority_level_configuration().name();
     let holds = !level_exists(level);
     let (reason, state) = if holds {
         ("NotFound", "does not exist")
@@ -120,6 +122,7 @@ pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError>
             }
         }
     }
+
     // Any schema may name a level that has changed.
     let has_level = matches!(changed, Changed::Keys(keys) if keys.iter().any(|key| key.resource == LEVELS));
     let changed = if has_level { &Changed::All } else { changed };

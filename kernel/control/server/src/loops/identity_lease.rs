@@ -1,7 +1,7 @@
 //! The Lease in `kube-system` by which a server of the Kubernetes API shows that it runs.
 use jiff::{SignedDuration, Timestamp};
 use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Selection, Write, json::FieldValue, plan::Deletion, pod_model::well_known,
+    ApiError, Key, Object, Operation, Plan, Selection, Write, plan::Deletion, pod_model::well_known, views::LeaseSpec,
 };
 use sampan_replica::ReplicaHandle;
 use sampan_state::{Snapshot, names};
@@ -23,10 +23,8 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(20 * 60);
 
 /// Renews the Lease until the server closes.
 pub async fn keep(replica: ReplicaHandle, server: String, closing: CancellationToken) {
-    let (run, mut backoff) = (
-        names::uid(rand::random(), 0, 0),
-        Backoff::new(Duration::from_secs(1), RENEW_INTERVAL),
-    );
+    let run = names::uid(rand::random(), 0, 0);
+    let mut backoff = Backoff::new(Duration::from_secs(1), RENEW_INTERVAL);
     let renewals = async {
         loop {
             let renewal = async {
@@ -58,26 +56,27 @@ fn name(server: &str) -> String {
 
 /// Returns the plan that writes the server's Lease, and deletes the expired ones of others.
 fn plan(server: &str, run: &str, state: &Snapshot) -> Result<Plan, ApiError> {
-    let (name, now) = (name(server), Timestamp::now());
+    let name = name(server);
+    let now = Timestamp::now();
     let lease = Object::from_value(&json!({
         "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"name": name, "namespace": NAMESPACE, "labels": {LABEL: COMPONENT, well_known::HOSTNAME: server}},
         "spec": {"holderIdentity": format!("{name}_{run}"), "leaseDurationSeconds": DURATION.as_secs(),
             "renewTime": format!("{now:.6}")},
     }))?;
-    let (own, all) = (
-        Key::new(RESOURCE, NAMESPACE, &name),
-        Selection::within(RESOURCE, NAMESPACE),
-    );
+
+    let own = Key::new(RESOURCE, NAMESPACE, &name);
     let operation = if state.get(&own).is_some() {
         Operation::Replace(lease)
     } else {
         Operation::Create(lease)
     };
     let mut writes = vec![Write::new(own.clone(), operation)];
+
+    let all = Selection::within(RESOURCE, NAMESPACE);
     for (key, other) in state.list(&all).filter(|(key, _)| *key != own) {
         if other.metadata.labels.get(LABEL).is_some_and(|name| name == COMPONENT)
-            && let Ok(renewed) = other.field_value("spec")["renewTime"].text().parse()
+            && let Some(Ok(renewed)) = LeaseSpec::new(&other.field_value("spec")).renew_time().map(str::parse)
             && now.duration_since(renewed) > DURATION
         {
             writes.push(

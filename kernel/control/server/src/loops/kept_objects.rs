@@ -7,6 +7,7 @@ use sampan_api::{
     json::FieldValue,
     plan::Deletion,
     service_account::{self, AUTHORITY_CONFIG_MAP, NAME_ANNOTATION, SECRET_TYPE},
+    views::{ConfigMap, Secret},
 };
 use sampan_auth::{
     authentication::{AccountTokens, Claims, ISSUER},
@@ -73,7 +74,7 @@ fn is_relevant(event: &Event) -> bool {
 }
 
 fn is_for_token(secret: &Object) -> bool {
-    secret.metadata.annotations.contains_key(NAME_ANNOTATION) && secret.field_value("type") == SECRET_TYPE
+    secret.metadata.annotations.contains_key(NAME_ANNOTATION) && secret.field_value(Secret::TYPE.name) == SECRET_TYPE
 }
 
 /// Returns a plan for each object that is missing or outdated.
@@ -99,6 +100,7 @@ pub fn plans(tokens: &AccountTokens, state: &Snapshot, changed: &Changed) -> Res
         client_authorities(tokens.authority())?,
         state,
     )?);
+
     for (key, secret) in token_secrets(state, changed) {
         let operation = token_secret(tokens, &secret, state)?;
         writes
@@ -140,7 +142,7 @@ fn client_authorities(authority: &Authority) -> Result<Value, ApiError> {
 fn config_map(key: Key, data: Value, state: &Snapshot) -> Result<Option<Write>, ApiError> {
     let has_data = |stored: Value| data.entries().all(|(name, text)| stored[name] == *text);
     let operation = match state.get(&key) {
-        Some(stored) if has_data(stored.field_value("data")) => return Ok(None),
+        Some(stored) if has_data(stored.field_value(ConfigMap::DATA.name)) => return Ok(None),
         Some(_) => Operation::Merge(json!({"data": data})),
         None => {
             let metadata = json!({"name": key.name, "namespace": key.namespace});
@@ -175,17 +177,21 @@ fn account_uid(secret: &Object) -> Option<&String> {
 
 /// Fills a Secret whose account exists, and deletes one whose account is gone.
 fn token_secret(tokens: &AccountTokens, secret: &Arc<Object>, state: &Snapshot) -> Result<Option<Operation>, ApiError> {
-    let (meta, uid) = (&secret.metadata, account_uid(secret));
+    let meta = &secret.metadata;
+    let uid = account_uid(secret);
     let account = match account_of(secret, state) {
         Ok(account) => account,
         Err(deletion) => return Ok(deletion.map(Operation::Delete)),
     };
-    let (data, authority) = (secret.field_value("data"), STANDARD.encode(tokens.authority().ca_pem()));
+
+    let data = secret.field_value(Secret::DATA.name);
+    let authority = STANDARD.encode(tokens.authority().ca_pem());
     let token = STANDARD.decode(data["token"].text()).unwrap_or_default();
     if uid.is_some() && tokens.has_current_key(&String::from_utf8_lossy(&token), state) {
         let update = Operation::Merge(json!({"data": {"ca.crt": authority}}));
         return Ok((data["ca.crt"] != authority).then_some(update));
     }
+
     let claims = Claims {
         account: &account,
         audiences: &[ISSUER.to_owned()],

@@ -1,6 +1,6 @@
 //! Keeps the Service `kube-dns`. It has no endpoints in the cluster: each node leads it to its own DNS server.
 use super::service_addresses::missing_addresses;
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Write};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Write, views::ServiceSpec};
 use sampan_objects::admit_controller_plan;
 use sampan_replica::leader_loop::{Changed, LeaderLoop};
 use sampan_state::{Snapshot, claims::Claim, ranges};
@@ -28,19 +28,22 @@ pub fn plans(state: &Snapshot, _: &Changed) -> Result<Vec<Plan>, ApiError> {
     if state.get(&key).is_some() {
         return Ok(Vec::new());
     }
+
     let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "protocol": protocol});
     let mut spec = json!({"ports": [port("dns", "UDP"), port("dns-tcp", "TCP")]});
     let range = ranges::of(state).services.v4;
     let tenth = Ipv4Addr::from(u32::from(range.addr()).saturating_add(10));
     if tenth < range.broadcast() && state.holder(&Claim::Address(tenth.into())).is_none() {
-        spec["clusterIP"] = json!(tenth);
+        spec[ServiceSpec::CLUSTER_IP] = json!(tenth);
     }
+
     // The second label tells the nodes that the Service is not a user's.
     let labels = json!({"k8s-app": NAME, "sampan.dev/node-dns": "true"});
     let metadata = json!({"name": NAME, "namespace": NAMESPACE, "labels": labels});
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec});
     let mut write = Write::new(key, Operation::Create(Object::from_value(&service)?));
     admit_controller_plan(std::slice::from_mut(&mut write), state)?;
+
     // With its IPAddress, a new cluster needs no further write.
     let mut writes = match &write.operation {
         Operation::Create(service) => missing_addresses(&write.key, service, state)?,

@@ -1,5 +1,8 @@
 //! Restores the `status.hard` of a ResourceQuota after a client has overwritten it.
-use sampan_api::{ApiError, Object, Operation, Plan, Write};
+use sampan_api::{
+    ApiError, Object, Operation, Plan, Write,
+    views::{ResourceQuotaSpec, ResourceQuotaStatus},
+};
 use sampan_replica::leader_loop::{Changed, LeaderLoop};
 use sampan_state::{QUOTAS, Snapshot};
 use serde_json::json;
@@ -14,7 +17,9 @@ pub const LOOP: LeaderLoop = LeaderLoop {
 };
 
 fn is_overwritten(quota: &Object) -> bool {
-    quota.field_value("status")["hard"] != quota.field_value("spec")["hard"]
+    let spec = quota.field_value("spec");
+    let status = quota.field_value("status");
+    ResourceQuotaStatus::new(&status).hard() != ResourceQuotaSpec::new(&spec).hard()
 }
 
 fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError> {

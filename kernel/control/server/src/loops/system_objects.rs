@@ -1,5 +1,6 @@
 //! Keeps the objects that every Kubernetes cluster has: the namespaces `kube-*`, a ServiceAccount `default` in each
 //! namespace, and the Service `kubernetes` with the servers as its endpoints. Also the RuntimeClass of dormant pods.
+use super::service_addresses::missing_addresses;
 use crate::membership::availability::is_unavailable;
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write, dormant,
@@ -8,6 +9,7 @@ use sampan_api::{
     pod_model::well_known,
     runtime_class,
     service_account::DEFAULT_ACCOUNT,
+    views::{MemberSpec, MemberStatus, ServiceSpec},
 };
 use sampan_kinds::namespace;
 use sampan_objects::admit_controller_plan;
@@ -76,21 +78,21 @@ pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError>
         }
     }
     writes.extend(dormant_class(state)?);
+
     let stored = state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE));
     if stored.is_none() {
         match service(state) {
             Ok(write) => {
                 // With its IPAddress, a new cluster needs no further write.
                 if let Operation::Create(service) = &write.operation {
-                    writes.extend(crate::loops::service_addresses::missing_addresses(
-                        &write.key, service, state,
-                    )?);
+                    writes.extend(missing_addresses(&write.key, service, state)?);
                 }
                 writes.push(write);
             }
             Err(error) => tracing::warn!(%error, "cannot create the Service {SERVICE}"),
         }
     }
+
     // An older cluster may have a user's Service of this name, whose connections must not go to the servers.
     if stored.is_none_or(|stored| {
         stored
@@ -156,7 +158,7 @@ fn first_address(ranges: &ClusterRanges) -> Ipv4Addr {
 /// Returns the names and addresses by which pods reach the Service.
 pub fn service_names(ranges: &ClusterRanges, state: &Snapshot) -> impl Iterator<Item = String> {
     let stored = state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE));
-    let address = stored.and_then(|stored| stored.field_value("spec")["clusterIP"].as_str()?.parse().ok());
+    let address = stored.and_then(|stored| ServiceSpec::new(&stored.field_value("spec")).cluster_ip().parse().ok());
     let addresses = [first_address(ranges)].into_iter().chain(address);
     let names = ["", ".default", ".default.svc", ".default.svc.cluster.local"].map(|end| format!("{SERVICE}{end}"));
     names.into_iter().chain(addresses.map(|address| address.to_string()))
@@ -167,7 +169,7 @@ fn service(state: &Snapshot) -> Result<Write, ApiError> {
     let first = first_address(&ranges::of(state));
     let mut spec = json!({"ports": [{"name": "https", "port": 443, "targetPort": "https"}]});
     if state.holder(&Claim::Address(first.into())).is_none() {
-        spec["clusterIP"] = json!(first);
+        spec[ServiceSpec::CLUSTER_IP] = json!(first);
     }
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let metadata = json!({"name": SERVICE, "namespace": DEFAULT_NAMESPACE, "labels": labels});
@@ -186,9 +188,9 @@ pub fn gateway(pod_cidr: &str) -> Option<Ipv4Addr> {
 /// those it is the gateway of the pods on the server's machine.
 fn endpoint_of(member: &Object) -> Option<SocketAddrV4> {
     let status = member.field_value("status");
-    let (host, port) = status["kubeAPI"].as_str()?.rsplit_once(':')?;
+    let (host, port) = MemberStatus::new(&status).kube_api().rsplit_once(':')?;
     let direct = host.parse::<Ipv4Addr>().ok().filter(|ip| !ip.is_loopback());
-    let ip = direct.or_else(|| gateway(member.field_value("spec")["podCIDR"].as_str()?))?;
+    let ip = direct.or_else(|| gateway(MemberSpec::new(&member.field_value("spec")).pod_cidr()))?;
     Some(SocketAddrV4::new(ip, port.parse().ok()?))
 }
 
@@ -211,8 +213,10 @@ fn endpoints(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
     for address in servers(state) {
         by_port.entry(address.port()).or_default().push(*address.ip());
     }
+
     let (label, servers) = MANAGED_BY;
-    let (mut wanted, mut subsets) = (Vec::new(), Vec::new());
+    let mut wanted = Vec::new();
+    let mut subsets = Vec::new();
     for (port, ips) in by_port {
         let name = if wanted.is_empty() {
             SERVICE.to_owned()
@@ -237,6 +241,7 @@ fn endpoints(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
         let metadata = json!({"name": SERVICE, "namespace": DEFAULT_NAMESPACE, "labels": labels});
         wanted.push(json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets}));
     }
+
     let mut unneeded = BTreeSet::new();
     for resource in [SLICES, "endpoints"] {
         let selection = Selection::within(resource, DEFAULT_NAMESPACE);
@@ -248,6 +253,7 @@ fn endpoints(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
                 .map(|(key, _)| key),
         );
     }
+
     let mut writes = Vec::new();
     for manifest in &wanted {
         let object = Object::from_value(manifest)?;

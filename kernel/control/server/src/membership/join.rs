@@ -7,7 +7,9 @@ use crate::{
     plugins::builtins::components,
     token::{self, Role, Token},
 };
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, dual_stack::DualStackRange, is_name, rpc};
+use sampan_api::{
+    ApiError, Key, Object, Operation, Plan, Reason, Write, dual_stack::DualStackRange, is_name, rpc, views::MemberSpec,
+};
 use sampan_auth::revocation;
 use sampan_replica::{
     clock::now_millis,
@@ -99,6 +101,7 @@ impl Membership {
             self.replica.barrier().await?;
             let state = self.replica.snapshot();
             revocation::update_generation(&self.authority.generation, &self.replica);
+
             let name = &attempt.request.name;
             let stored = state.get(&attempt.token.key());
             let used = attempt
@@ -108,6 +111,7 @@ impl Membership {
             if attempt.role == Role::Node && sampan_auth::authorization::runs_agent(name, &state) == Some(true) {
                 return Err(explained(ApiError::already_exists(&Key::new("nodes", "", name)), name));
             }
+
             let (machine, welcome) = match attempt.role {
                 Role::Node => self.node(attempt, &state).await?,
                 Role::Server => self.server(attempt, &state)?,
@@ -115,6 +119,7 @@ impl Membership {
             if attempt.role == Role::Server {
                 components::store(&self.replica, self.precompiled).await?;
             }
+
             let mut writes = vec![cluster_object::join_write(&state)?, used];
             writes.extend(machine);
             match self.replica.commit_one(Plan { writes }).await {
@@ -155,7 +160,8 @@ impl Membership {
         node: &Object,
         state: &Snapshot,
     ) -> Result<Decision, ApiError> {
-        let (request, name) = (attempt.request, &attempt.request.name);
+        let request = attempt.request;
+        let name = &request.name;
         let is_invited = state
             .get(&attempt.token.key())
             .is_some_and(|stored| token::node_of(&stored).as_ref() == Some(name));
@@ -166,6 +172,7 @@ impl Membership {
             );
             return Err(ApiError::new(Reason::AlreadyExists, message));
         }
+
         let range = returning::check_free(node, request.max_pods, &self.nodes).await?;
         // The Node must not have been deleted meanwhile.
         let unchanged = Write::new(
@@ -186,26 +193,9 @@ impl Membership {
         let request = attempt.request;
         attempt.build.check(state)?;
         sampan_auth::rotation::check_server_join(state, &self.authority)?;
-        let (host, port) = request.address.rsplit_once(':').unwrap_or_default();
-        if host.is_empty() || port.parse::<u16>().map_or(true, |port| port == 0) {
-            let message = format!(
-                "\"{}\" is not an address that other servers can reach: give HOST:PORT with --advertise",
-                request.address
-            );
-            return Err(ApiError::bad_request(message));
-        }
         let known = members(state);
-        if let Some(other) = known.iter().find(|peer| !is_better(&request.address, &peer.address)) {
-            let message = format!(
-                "other servers, such as \"{}\" at {}, cannot reach {}: give an address with --listen or --advertise",
-                other.name, other.address, request.address
-            );
-            return Err(ApiError::bad_request(message));
-        }
-        if let Some(other) = known.iter().find(|peer| peer.address == request.address) {
-            let message = format!("server \"{}\" is at {} already", other.name, other.address);
-            return Err(ApiError::new(Reason::AlreadyExists, message));
-        }
+        check_address(&request.address, &known)?;
+
         let id = loop {
             let id = u64::from(rand::random::<u32>());
             if id > 1 && known.iter().all(|peer| peer.id != id) {
@@ -214,16 +204,18 @@ impl Membership {
         };
         let kept = returning::range_of_server(state, request);
         let range = kept.map_or_else(|| pod_range::free(state, &ranges::of(state), request.max_pods), Ok)?;
+
         let mut spec = spec_of(range);
-        spec["id"] = id.into();
-        spec["address"] = request.address.clone().into();
+        spec[MemberSpec::ID] = id.into();
+        spec[MemberSpec::ADDRESS] = request.address.clone().into();
         if request.standby {
-            spec["standby"] = true.into();
+            spec[MemberSpec::STANDBY] = true.into();
         }
         let member = new_object(peers::RESOURCE, &request.name)?
             .with_field("spec", &spec)
             .with_field("status", &attempt.build.status());
         let create = Write::new(Key::new(peers::RESOURCE, "", &request.name), Operation::Create(member));
+
         let welcome = rpc::JoinResponse {
             ca_key_pem: self.authority.key_pem(),
             member: id,
@@ -248,7 +240,8 @@ impl Membership {
             welcome.cert_pem = self.sign_node(attempt.request)?;
         }
         let state = self.replica.snapshot();
-        let (known, ranges) = (members(&state), ranges::of(&state));
+        let known = members(&state);
+        let ranges = ranges::of(&state);
         Ok(rpc::JoinResponse {
             cluster_cidr: ranges.pods.to_string(),
             service_cidr: ranges.services.to_string(),
@@ -263,6 +256,31 @@ impl Membership {
             ..welcome
         })
     }
+}
+
+/// Checks that the other servers can reach a new one at an address, which none of them has.
+fn check_address(address: &str, known: &[Peer]) -> Result<(), ApiError> {
+    let (host, port) = address.rsplit_once(':').unwrap_or_default();
+    if host.is_empty() || port.parse::<u16>().map_or(true, |port| port == 0) {
+        let message = format!(
+            "\"{}\" is not an address that other servers can reach: give HOST:PORT with --advertise",
+            address
+        );
+        return Err(ApiError::bad_request(message));
+    }
+
+    if let Some(other) = known.iter().find(|peer| !is_better(address, &peer.address)) {
+        let message = format!(
+            "other servers, such as \"{}\" at {}, cannot reach {}: give an address with --listen or --advertise",
+            other.name, other.address, address
+        );
+        return Err(ApiError::bad_request(message));
+    }
+    if let Some(other) = known.iter().find(|peer| peer.address == address) {
+        let message = format!("server \"{}\" is at {} already", other.name, other.address);
+        return Err(ApiError::new(Reason::AlreadyExists, message));
+    }
+    Ok(())
 }
 
 pub fn check_csr(csr: &str) -> Result<(), ApiError> {

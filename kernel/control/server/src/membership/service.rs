@@ -10,6 +10,7 @@ use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Write,
     plan::Deletion,
     rpc::{self, membership_client::MembershipClient},
+    views::TokenSpec,
 };
 use sampan_auth::{authentication::caller, authorization, pki::Authority, revocation};
 use sampan_objects::RpcResult;
@@ -49,15 +50,18 @@ impl Membership {
             let message = format!("a token lives from 1 second to 365 days, not {} s", request.ttl_seconds);
             return Err(ApiError::bad_request(message));
         }
+
         let token = Token::new(self.authority.fingerprint());
         let expires = now_millis() + u64::from(request.ttl_seconds) * 1000;
         let mut object = token.object(role, expires, request.single_use, &request.description)?;
         if !request.node.is_empty() {
             self.check_node_of_token(&request.node, role).await?;
             let mut spec = object.field_value("spec");
-            (spec["nodeName"], spec["singleUse"]) = (json!(request.node), json!(true));
+            spec[TokenSpec::NODE_NAME] = json!(request.node);
+            spec[TokenSpec::SINGLE_USE] = json!(true);
             object.set_field("spec", &spec);
         }
+
         let write = Write::new(token.key(), Operation::Create(object));
         let committed = self.replica.commit_one(Plan::from(write)).await?;
         let object = committed.objects.first().and_then(Option::as_ref);
@@ -74,7 +78,8 @@ impl Membership {
             ));
         }
         self.replica.barrier().await?;
-        let (state, key) = (self.replica.snapshot(), Key::new("nodes", "", name));
+        let state = self.replica.snapshot();
+        let key = Key::new("nodes", "", name);
         let message = format!(
             "the cluster has no node {name:?}: see `sampan get nodes`, or omit --node for a new or deleted one"
         );
@@ -89,6 +94,7 @@ impl Membership {
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         let peer = member_named(&state, name)?;
+
         let status = self.replica.status();
         let active = |id: &u64| {
             *id == status.leader
@@ -107,6 +113,7 @@ impl Membership {
             );
             return Err(ApiError::new(Reason::Conflict, message));
         }
+
         let deletion = Deletion {
             final_: true,
             ..Deletion::default()

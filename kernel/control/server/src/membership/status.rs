@@ -1,7 +1,10 @@
 //! Keeps the build, the addresses and the settings in this server's Member object up to date; they may have changed since the last start.
 use super::changed;
 use crate::own_objects::cluster_object::Build;
-use sampan_api::{Operation, Plan, Write};
+use sampan_api::{
+    Operation, Plan, Write,
+    views::{Member, MemberStatus},
+};
 use sampan_replica::{
     ReplicaHandle,
     peers::{LocalMember, Peer, Peers, is_better, member},
@@ -16,11 +19,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Returns the fields of a Member's status that follow from the server's settings. An empty one is null.
 pub fn of_settings(kube_api: &str, runs_agent: bool, protections: &[String]) -> Value {
-    json!({
-        "kubeAPI": Some(kube_api).filter(|address| !address.is_empty()),
-        "runsAgent": runs_agent,
-        "protections": Some(protections).filter(|names| !names.is_empty()),
-    })
+    MemberStatus::builder()
+        .kube_api(Some(kube_api).filter(|address| !address.is_empty()))
+        .runs_agent(runs_agent)
+        .protections((!protections.is_empty()).then(|| protections.to_vec()))
+        .build()
 }
 
 /// Updates this server's Member object until the server closes.
@@ -59,14 +62,17 @@ fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, settings: &Va
         let patch = json!({"spec": {"address": own.address}});
         writes.push(Write::new(key.clone(), Operation::Merge(patch)));
     }
-    let (status, settings) = (object.field_value("status"), settings.as_object()?);
+
+    let status = object.field_value("status");
+    let settings = settings.as_object()?;
     if Build::of(&object) != *build || settings.iter().any(|(name, value)| status[name] != *value) {
         let mut patch = json!({"status": build.status()});
         for (name, value) in settings {
-            patch["status"][name] = value.clone();
+            patch[Member::STATUS][name] = value.clone();
         }
         writes.push(Write::new(key, Operation::MergeStatus(patch)));
     }
+
     // Only the first write expects a revision: it changes the revision that the second write sees.
     if let Some(first) = writes.first_mut() {
         first.expect = object.metadata.resource_version;

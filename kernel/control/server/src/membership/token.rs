@@ -2,7 +2,11 @@
 //! stores only the digest.
 //!
 //! Format: `sampan1.ID.SECRET.FINGERPRINT`, the last being the SHA-256 of the authority's certificate.
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, kinds, time::Timestamp};
+use sampan_api::{
+    ApiError, Key, Object, Operation, Reason, Write, kinds,
+    time::Timestamp,
+    views::{TokenSpec, TokenStatus},
+};
 use serde_json::json;
 use std::{fmt, str::FromStr};
 
@@ -126,11 +130,12 @@ impl Token {
         let unknown = || refused("the token is not known, or was revoked".to_owned());
         let object = object.ok_or_else(unknown)?;
         let spec = object.field_value("spec");
-        let digest = spec["secretDigest"].as_str().unwrap_or_default();
-        if !equal(digest.as_bytes(), self.digest().as_bytes()) {
+        let spec = TokenSpec::new(&spec);
+        if !equal(spec.secret_digest().as_bytes(), self.digest().as_bytes()) {
             return Err(unknown());
         }
-        let expires: Timestamp = serde_json::from_value(spec["expirationTimestamp"].clone())
+
+        let expires: Timestamp = serde_json::from_value(spec.json()[TokenSpec::EXPIRATION_TIMESTAMP].clone())
             .map_err(|error| ApiError::internal(format!("token {}: {error}", self.id)))?;
         if expires.as_millis() <= now_ms {
             let now = Timestamp::from_millis(now_ms);
@@ -139,7 +144,8 @@ impl Token {
                 self.id
             )));
         }
-        let wanted = spec["role"].as_str().unwrap_or_default();
+
+        let wanted = spec.role();
         if wanted != role.as_str() {
             let message = format!("token {} is for joining as {wanted}, not as {}", self.id, role.as_str());
             return Err(ApiError::new(Reason::Forbidden, format!("{message}: {again}")));
@@ -152,17 +158,19 @@ impl Token {
             return Err(ApiError::new(Reason::Forbidden, message));
         }
         let status = object.field_value("status");
-        let mut used = status["usedBy"].as_array().cloned().unwrap_or_default();
-        if spec["singleUse"] == true && !used.is_empty() {
+        let status = TokenStatus::new(&status);
+        let mut used = status.used_by().as_slice().to_vec();
+        if spec.single_use() == Some(true) && !used.is_empty() {
             return Err(refused(format!(
                 "token {} is for a single machine and is used already",
                 self.id
             )));
         }
+
         used.push(name.into());
-        let dropped = used.drain(..used.len().saturating_sub(MAX_USERS)).count() as u64;
-        let earlier = Some(status["earlierJoins"].as_u64().unwrap_or(0) + dropped).filter(|count| *count > 0);
-        let status = json!({"usedBy": used, "earlierJoins": earlier});
+        let dropped = used.drain(..used.len().saturating_sub(MAX_USERS)).count() as i64;
+        let earlier = Some(status.earlier_joins().unwrap_or(0) + dropped).filter(|count| *count > 0);
+        let status = json!({TokenStatus::USED_BY: used, TokenStatus::EARLIER_JOINS: earlier});
         let write = Write::new(self.key(), Operation::MergeStatus(json!({"status": status})));
         Ok(write.expecting(object.metadata.resource_version))
     }
@@ -170,7 +178,9 @@ impl Token {
 
 /// Returns the only node that may join with a token, if there is one.
 pub fn node_of(token: &Object) -> Option<String> {
-    token.field_value("spec")["nodeName"].as_str().map(str::to_owned)
+    token.field_value("spec")[TokenSpec::NODE_NAME]
+        .as_str()
+        .map(str::to_owned)
 }
 
 /// Compares in constant time.

@@ -7,8 +7,8 @@ use futures::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Selection,
-    pod_model::conditions,
     rpc::{self, runtime_client::RuntimeClient},
+    views::{DaemonEndpoint, NodeStatus, PodSpec},
 };
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_tls::{Credentials, grpc};
@@ -56,7 +56,8 @@ pub struct Node {
 impl NodeClients {
     /// Creates an empty pool; the control plane's own certificate is the client certificate.
     pub fn new(replica: ReplicaHandle, credentials: Arc<Credentials>, peers: &Arc<Peers>) -> Self {
-        let (address, peers) = (peers.own().address.clone(), Arc::downgrade(peers));
+        let address = peers.own().address.clone();
+        let peers = Arc::downgrade(peers);
         NodeClients {
             replica,
             tunnels: Tunnels::new(address, move |request| relay::to_other_servers(peers.clone(), request)),
@@ -72,12 +73,13 @@ impl NodeClients {
     pub fn node(&self, object: &Object) -> Result<Node, ApiError> {
         let name = object.metadata.name.clone();
         let status = object.field_value("status");
-        let boot_id = status["nodeInfo"]["bootID"].as_str().unwrap_or_default();
+        let boot_id = NodeStatus::new(&status).node_info().boot_id();
         let address = address(&status).ok_or_else(|| {
             ApiError::unavailable(format!(
                 "node \"{name}\" has no address in its status: is its agent running?"
             ))
         })?;
+
         let turn = self.credentials.generation();
         let mut channels = self.channels.lock();
         let channel = match channels.get(&name) {
@@ -96,6 +98,7 @@ impl NodeClients {
                 channel
             }
         };
+
         let client = RuntimeClient::new(channel.clone())
             .max_decoding_message_size(MAX_CHUNK_BYTES)
             .max_encoding_message_size(MAX_CHUNK_BYTES);
@@ -146,13 +149,13 @@ impl NodeClients {
         let key = Key::new("pods", namespace, pod);
         let object = self.replica.snapshot().require(&key)?;
         let spec = object.field_value("spec");
-        match spec["nodeName"].as_str() {
-            Some(node) if !node.is_empty() => Ok((self.node_named(node)?, spec["hostNetwork"] == true)),
-            _ => {
-                let message = format!("{key} is not bound to a node yet: `sampan describe pod {pod}` shows why");
-                Err(ApiError::bad_request(message))
-            }
+        let spec = PodSpec::new(&spec);
+
+        if spec.node_name().is_empty() {
+            let message = format!("{key} is not bound to a node yet: `sampan describe pod {pod}` shows why");
+            return Err(ApiError::bad_request(message));
         }
+        Ok((self.node_named(spec.node_name())?, spec.host_network()))
     }
 
     /// Connects to a node, whose certificate must have its name, so no other node can answer in its place.
@@ -178,10 +181,12 @@ impl NodeClients {
 
 /// Returns the address of a node's agent.
 pub fn address(status: &serde_json::Value) -> Option<String> {
-    let port = u16::try_from(status.pointer("/daemonEndpoints/kubeletEndpoint/Port")?.as_u64()?).ok()?;
-    let addresses = status["addresses"].as_array()?.iter();
-    let internal = addresses.filter(|address| address["type"] == "InternalIP");
-    let ips = internal.filter_map(|address| address["address"].as_str()?.parse::<std::net::IpAddr>().ok());
+    let status = NodeStatus::new(status);
+    let agent = status.daemon_endpoints().kubelet_endpoint();
+    let port = u16::try_from(agent.json()[DaemonEndpoint::PORT].as_u64()?).ok()?;
+
+    let internal = status.addresses().iter().filter(|one| one.type_() == "InternalIP");
+    let ips = internal.filter_map(|one| one.address().parse::<std::net::IpAddr>().ok());
     // A node on the loopback first lists an address for its pods, which it has only while their network works.
     let ip = ips.min_by_key(|ip| !ip.is_loopback())?;
     Some(std::net::SocketAddr::new(ip, port).to_string())
@@ -237,8 +242,8 @@ pub fn no_node() -> ApiError {
 /// Returns whether the node is ready, or has no Ready condition.
 pub fn is_ready(node: &Object) -> bool {
     let status = node.field_value("status");
-    let mut conditions = conditions::all(&status).iter();
-    conditions.all(|one| one["type"] != "Ready" || one["status"] == "True")
+    let mut conditions = NodeStatus::new(&status).conditions().iter();
+    conditions.all(|one| one.type_() != "Ready" || one.status() == "True")
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Connects to a port of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::NodeClients;
 use futures::{StreamExt, TryFutureExt, stream};
-use sampan_api::{ApiError, Object, rpc};
+use sampan_api::{ApiError, Object, rpc, views::PodSpec};
 use sampan_webhooks::{Forwarding, PodForwarder};
 use std::{future::pending, pin::pin};
 use tokio::{
@@ -26,8 +26,9 @@ impl NodeClients {
         port: u16,
         pipe: DuplexStream,
     ) -> Result<impl Future<Output = Result<(), ApiError>> + Send + use<>, ApiError> {
-        let mut node = self.node_named(pod.field_value("spec")["nodeName"].as_str().unwrap_or_default())?;
+        let mut node = self.node_named(PodSpec::new(&pod.field_value("spec")).node_name())?;
         let (reads, mut writes) = tokio::io::split(pipe);
+
         let first = rpc::PortForwardRequest {
             namespace: pod.metadata.namespace.clone(),
             pod: pod.metadata.name.clone(),
@@ -47,6 +48,7 @@ impl NodeClients {
             };
             Some((chunk, (reads, open)))
         });
+
         Ok(async move {
             // A dropped sender must not end the responses: the request stream is dropped once the node has sent everything, and
             // some of that may be unread.

@@ -4,7 +4,11 @@
 //! the write as the autoscaler's.
 use crate::plugins::controller_api::{AUTOSCALER, author, identity};
 use sampan_admission::Admission;
-use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
+use sampan_api::{
+    ApiError, Key, Operation, Plan, Reason, Write, kinds, rpc,
+    time::Timestamp,
+    views::{DeploymentSpec, HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus},
+};
 use sampan_plugin_host::EventRecorder;
 use sampan_state::Snapshot;
 use serde_json::json;
@@ -14,7 +18,8 @@ const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
 /// Does nothing unless the autoscaler allows zero replicas, and its target has none.
 pub async fn wake(admission: &Admission, events: &EventRecorder, request: &rpc::WakeRequest) -> Result<(), ApiError> {
     let key = Key::new(AUTOSCALERS, &request.namespace, &request.autoscaler);
-    let (replica, who) = (&admission.replica, identity(AUTOSCALER));
+    let replica = &admission.replica;
+    let who = identity(AUTOSCALER);
     loop {
         let now = Timestamp::from_millis(replica.now_millis());
         let state = replica.snapshot();
@@ -40,18 +45,25 @@ pub async fn wake(admission: &Admission, events: &EventRecorder, request: &rpc::
 
 fn plan(key: &Key, state: &Snapshot, now: Timestamp) -> Option<Plan> {
     let spec = state.get(key)?.field_value("spec");
-    let text = |field: &str| spec["scaleTargetRef"][field].as_str();
+    let spec = HorizontalPodAutoscalerSpec::new(&spec);
+    let reference = spec.scale_target_ref();
     let target = Key::new(
-        kinds::of_name(text("kind")?).ok()?.resource,
+        kinds::of_name(reference.kind()).ok()?.resource,
         &key.namespace,
-        text("name")?,
+        reference.name(),
     );
+
     let stored = state.get(&target)?;
-    if spec["minReplicas"] != 0 || stored.field_value("spec")["replicas"] != 0 {
+    // All kinds that can be scaled have their replicas where a Deployment has.
+    if spec.min_replicas() != 0 || DeploymentSpec::new(&stored.field_value("spec")).replicas() != 0 {
         return None;
     }
+
     let scale = Operation::Merge(json!({"spec": {"replicas": 1}}));
-    let status = Operation::MergeStatus(json!({"status": {"desiredReplicas": 1, "lastScaleTime": now.to_string()}}));
+    let status = HorizontalPodAutoscalerStatus::builder()
+        .desired_replicas(1)
+        .last_scale_time(now.to_string());
+    let status = Operation::MergeStatus(json!({"status": status.build()}));
     let writes = vec![
         Write::new(target, scale).expecting(stored.metadata.resource_version),
         Write::new(key.clone(), status),

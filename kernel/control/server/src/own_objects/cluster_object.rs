@@ -6,6 +6,7 @@ use sampan_api::{
     ApiError, Object, Operation, Reason, Write,
     dual_stack::ClusterRanges,
     version::{OLDEST_PEER, OLDEST_PEER_LEVEL},
+    views::{ClusterStatus, MemberStatus},
 };
 use sampan_state::{
     Snapshot,
@@ -15,7 +16,7 @@ use sampan_state::{
 use serde_json::json;
 
 /// The field of the Cluster object's status that says that the objects of older servers have got their defaults.
-pub(crate) const HAS_DEFAULTS: &str = "defaults";
+pub(crate) const HAS_DEFAULTS: &str = ClusterStatus::DEFAULTS.name;
 
 /// Version and feature level of a build.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,16 +37,17 @@ impl Build {
     /// Reads a server's build from its Member object.
     pub fn of(member: &Object) -> Self {
         let status = member.field_value("status");
-        let level = status["level"].as_u64().and_then(|level| u32::try_from(level).ok());
+        let status = MemberStatus::new(&status);
+        let level = status.level().and_then(|level| u32::try_from(level).ok());
         Build {
-            version: status["version"].as_str().unwrap_or_default().to_owned(),
+            version: status.version().to_owned(),
             level: level.unwrap_or(FIRST).max(FIRST),
         }
     }
 
     /// Returns the status of a Member object with this build.
     pub fn status(&self) -> serde_json::Value {
-        json!({"version": self.version, "level": self.level})
+        MemberStatus::builder().version(&self.version).level(self.level).build()
     }
 
     /// Checks that this build may be part of a cluster with this state.
@@ -91,7 +93,7 @@ impl Build {
 /// # Errors
 /// None that a user could cause.
 pub fn first(build: &Build, of: &ClusterRanges) -> Result<Write, ApiError> {
-    let mut status = json!({"level": build.level, HAS_DEFAULTS: true});
+    let mut status = ClusterStatus::builder().level(build.level).defaults(true).build();
     ranges::note(of, &mut status);
     let object = new_object(RESOURCE, NAME)?.with_field("status", &status);
     Ok(Write::new(key(), Operation::Create(object)))
@@ -120,9 +122,7 @@ pub(crate) fn set_status(state: &Snapshot, status: &serde_json::Value) -> Result
 /// # Errors
 /// None that a user could cause.
 pub fn join_write(state: &Snapshot) -> Result<Write, ApiError> {
-    let before = state
-        .get(&key())
-        .map(|cluster| cluster.field_value("status")["joined"].take());
-    let joined = before.and_then(|count| count.as_u64()).unwrap_or(0);
-    set_status(state, &json!({"joined": joined + 1}))
+    let status = state.get(&key()).map(|cluster| cluster.field_value("status"));
+    let joined = ClusterStatus::new(&status.unwrap_or_default()).joined().unwrap_or(0);
+    set_status(state, &ClusterStatus::builder().joined(joined + 1).build())
 }

@@ -1,5 +1,5 @@
 //! Reads and sets one of the conditions in an object's status.
-use sampan_api::{Key, Object, Operation, Write, pod_model::conditions, time::Timestamp};
+use sampan_api::{Key, Object, Operation, Write, pod_model::conditions, time::Timestamp, views};
 use sampan_replica::clock;
 use serde_json::{Value, json};
 
@@ -29,10 +29,13 @@ impl Condition {
 
     /// Returns the condition as one that begins now.
     pub fn to_value(&self) -> Value {
-        json!({
-            "type": self.kind, "status": self.status(), "reason": self.reason, "message": self.message,
-            "lastTransitionTime": Timestamp::from_millis(clock::now_millis()),
-        })
+        views::Condition::builder()
+            .type_(self.kind)
+            .status(self.status())
+            .reason(self.reason)
+            .message(&self.message)
+            .last_transition_time(Timestamp::from_millis(clock::now_millis()).to_string())
+            .build()
     }
 
     /// Returns the write that gives an object this condition and keeps its others; none if it has it.

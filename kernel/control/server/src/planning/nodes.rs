@@ -5,7 +5,12 @@
 //! No Job ends, so none has a deadline, and no CronJob starts further ones.
 use super::{pod_needs, workloads};
 use sampan_api::{
-    Key, Object, Operation, Plan, Write, definition, plan::Deletion, pod_model::conditions, storage, time::Timestamp,
+    Key, Object, Operation, Plan, Write, definition,
+    plan::Deletion,
+    pod_model::conditions,
+    storage,
+    time::Timestamp,
+    views::{CronJobSpec, JobSpec, PersistentVolumeSpec, PersistentVolumeStatus, PodCondition, VolumeDataStatus},
 };
 use sampan_replica::{ReplicaHandle, origin};
 use sampan_state::{Event, EventKind, Snapshot, node_of};
@@ -64,7 +69,9 @@ pub fn is_node_ready(name: &str, state: &Snapshot) -> bool {
 impl IdealNodes {
     pub fn note(&mut self, events: &[Arc<Event>], now: Instant) {
         for event in events.iter().filter(|event| event.kind != EventKind::Deleted) {
-            let (key, meta, before) = (&event.key, &event.object.metadata, event.previous.as_deref());
+            let key = &event.key;
+            let meta = &event.object.metadata;
+            let before = event.previous.as_deref();
             let is_deleting = meta.deletion_timestamp.is_some();
             // A finalizer that holds an object already is not about to go.
             let begins_deletion =
@@ -72,6 +79,7 @@ impl IdealNodes {
             if begins_deletion && meta.finalizers.iter().any(|finalizer| is_foreign(finalizer)) {
                 self.finalizing.insert(key.clone(), now + FINALIZER_DELAY);
             }
+
             match &*key.resource {
                 "pods" if !is_deleting && before.and_then(node_of).is_none() && node_of(&event.object).is_some() => {
                     self.starting.insert(key.clone(), String::new());
@@ -91,10 +99,12 @@ impl IdealNodes {
 
     /// Does what is due, and returns whether the state has changed.
     pub fn act(&mut self, replica: &ReplicaHandle) -> bool {
-        let (state, now) = (replica.snapshot(), Timestamp::from_millis(replica.now_millis()));
+        let state = replica.snapshot();
+        let now = Timestamp::from_millis(replica.now_millis());
         let mut writes = Vec::new();
         let due: Vec<_> = self.finalizing.extract_if(.., |_, due| *due <= replica.now()).collect();
         writes.extend(due.into_iter().filter_map(|(key, _)| self.finalize(key, &state)));
+
         let mut readiness = BTreeMap::new();
         let mut is_ready = |node: String| {
             *readiness
@@ -110,6 +120,7 @@ impl IdealNodes {
             };
             writes.extend(operation.map(|operation| Write::new(key, operation)));
         }
+
         if std::mem::replace(&mut self.seen, state.revision()) != state.revision() {
             for (key, _) in std::mem::take(&mut self.starting) {
                 let Some(pod) = state.get(&key).filter(|pod| workloads::is_running(pod)) else {
@@ -125,6 +136,7 @@ impl IdealNodes {
                 }
             }
         }
+
         let commit = || replica.commit_blocking(writes.into_iter().map(Plan::from).collect());
         // The revision tells whether anything was written.
         let _ = origin::blocking_scope(origin::of_component("node"), commit);
@@ -145,11 +157,13 @@ impl IdealNodes {
     fn start(&mut self, pod: &Object, now: Timestamp) -> Operation {
         let mut all = conditions::all(&pod.field_value("status")).to_vec();
         for kind in ["PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"] {
-            conditions::set(
-                &mut all,
-                json!({"type": kind, "status": "True", "lastTransitionTime": now}),
-            );
+            let holds = PodCondition::builder()
+                .type_(kind)
+                .status("True")
+                .last_transition_time(now.to_string());
+            conditions::set(&mut all, holds.build());
         }
+
         self.started += 1;
         let ipv4 = Ipv4Addr::from_bits(FIRST_IPV4.to_bits() + self.started);
         let ipv6 = Ipv6Addr::from_bits(FIRST_IPV6.to_bits() + u128::from(self.started));
@@ -172,25 +186,31 @@ fn serve(object: &Object) -> Option<Operation> {
             })
         });
     }
+
     let data = if meta.deletion_timestamp.is_some() && meta.annotations.contains_key(storage::DELETE_DATA) {
-        json!({"deleted": true})
+        VolumeDataStatus::builder().deleted(true)
     } else {
-        let known = object.field_value("status")["data"]["bytes"].as_u64();
-        let wanted = storage::bytes(&object.field_value("spec")["capacity"]).unwrap_or(1);
+        // A snapshot's status has `data`, too.
+        let known = PersistentVolumeStatus::new(&object.field_value("status"))
+            .data()
+            .bytes();
+        let known = known.and_then(|bytes| u64::try_from(bytes).ok());
+        let wanted =
+            storage::bytes(PersistentVolumeSpec::new(&object.field_value("spec")).capacity().json()).unwrap_or(1);
         known
             .is_none_or(|known| known < wanted)
-            .then(|| json!({ "bytes": wanted }))?
+            .then(|| VolumeDataStatus::builder().bytes(wanted))?
     };
-    Some(Operation::MergeStatus(json!({"status": {"data": data}})))
+    Some(Operation::MergeStatus(json!({"status": {"data": data.build()}})))
 }
 
 /// Returns the write that takes the deadline from a Job, or the schedule from a CronJob.
 fn without_timer(object: &Object) -> Option<Operation> {
     let spec = object.field_value("spec");
     let patch = match object.kind.as_str() {
-        "CronJob" => (spec["suspend"] != true).then(|| json!({"suspend": true})),
+        "CronJob" => (!CronJobSpec::new(&spec).suspend()).then(|| json!({"suspend": true})),
         _ => spec
-            .get("activeDeadlineSeconds")
+            .get(JobSpec::ACTIVE_DEADLINE_SECONDS.name)
             .map(|_| json!({"activeDeadlineSeconds": null})),
     };
     Some(Operation::Merge(json!({"spec": patch?})))

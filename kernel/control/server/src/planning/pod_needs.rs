@@ -1,6 +1,10 @@
 //! Finds the objects that a pod lacks for its start on an ideal node.
 use sampan_api::{
-    Key, Object, json::FieldValue, pod_model::references, service_account::AUTHORITY_CONFIG_MAP, storage::PodClaim,
+    Key, Object,
+    pod_model::references,
+    service_account::AUTHORITY_CONFIG_MAP,
+    storage::PodClaim,
+    views::{ConfigMap, ConfigMapVolumeSource, KeyToPath, PersistentVolumeClaimStatus, SecretVolumeSource},
 };
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -24,13 +28,14 @@ pub fn missing_settings(pod: &Object, state: &Snapshot) -> Option<String> {
         .chain(secrets)
         .chain(keys)
         .filter(|(_, name, _)| *name != AUTHORITY_CONFIG_MAP);
+
     needs.find_map(|(kind, name, key)| {
         let resource = SETTINGS[usize::from(kind == "Secret")];
         let Some(object) = state.get(&Key::new(resource, &pod.metadata.namespace, name)) else {
             return Some(format!("the {kind} {name} does not exist"));
         };
         let lacks = |key: &&str| {
-            ["data", "binaryData"]
+            [ConfigMap::DATA.name, ConfigMap::BINARY_DATA.name]
                 .iter()
                 .all(|field| object.field_value(field)[*key].is_null())
         };
@@ -51,15 +56,11 @@ fn collect_keys(value: &mut Value, keys: &mut Vec<(&'static str, String, String)
                     "secret" | "secretKeyRef" => "Secret",
                     _ => continue,
                 };
-                let name = value["secretName"]
-                    .as_str()
-                    .or(value["name"].as_str())
-                    .unwrap_or_default();
-                let named = value["items"]
-                    .items()
-                    .iter()
-                    .chain([&*value])
-                    .filter_map(|item| item["key"].as_str());
+                // A projection has the fields of a ConfigMap's volume, and a reference to one key those of an item.
+                let source = ConfigMapVolumeSource::new(value);
+                let name = value[SecretVolumeSource::SECRET_NAME].as_str().unwrap_or(source.name());
+                let items = source.items().as_slice().iter().chain([&*value]);
+                let named = items.filter_map(|item| item[KeyToPath::KEY].as_str());
                 keys.extend(named.map(|key| (kind, name.to_owned(), key.to_owned())));
             }
         }
@@ -70,7 +71,8 @@ fn collect_keys(value: &mut Value, keys: &mut Vec<(&'static str, String, String)
 
 /// Returns the words for the first claim of a pod that has no volume.
 pub fn unbound_claim(pod: &Object, state: &Snapshot) -> Option<String> {
-    let is_bound = |claim: Arc<Object>| claim.field_value("status")["phase"] == "Bound";
+    let is_bound =
+        |claim: Arc<Object>| PersistentVolumeClaimStatus::new(&claim.field_value("status")).phase() == "Bound";
     let mut claims = PodClaim::of(pod).into_iter();
     let claim = claims.find(|claim| !state.get(&claim.key).is_some_and(is_bound))?;
     Some(format!("the claim {} is not bound", claim.key.name))

@@ -11,7 +11,7 @@ use crate::{
     loops::{kept_objects, owned_hosts, quota_status, system_objects},
     plugins::supervisor::stepped::is_unbound,
 };
-use sampan_api::{ApiError, Key, Object, Revision, Selection, rpc, storage};
+use sampan_api::{ApiError, Key, Object, Revision, Selection, rpc, storage, views::PersistentVolumeClaimStatus};
 use sampan_auth::pki::Identity;
 use sampan_replica::{Batch, Fork, leader_loop::LeaderLoop, origin};
 use sampan_state::{Event, EventKind, Snapshot, Store};
@@ -78,6 +78,7 @@ impl<'a> Simulation<'a> {
         unsettled
             .iter()
             .for_each(|(key, object)| self.trace.note_waiting(key, object));
+
         let is_terminating = |(_, object): &(Key, Arc<Object>)| object.metadata.deletion_timestamp.is_some();
         let (terminating, mut retried): (Vec<_>, Vec<_>) = unsettled.into_iter().partition(is_terminating);
         // Only the schedulers get the waiting pods. Their controllers would take them for changes, and try again too early.
@@ -92,7 +93,8 @@ impl<'a> Simulation<'a> {
     /// `retried` are the workloads that lack pods, and the claims without a volume. The change comes before their next attempt.
     fn until_rest(&mut self, mut retried: Vec<(Key, Arc<Object>)>) -> Result<(), String> {
         let replica = self.server.fork.replica.clone();
-        let (horizon, retry_at) = (replica.now() + HORIZON, replica.now() + RETRY_DELAY);
+        let horizon = replica.now() + HORIZON;
+        let retry_at = replica.now() + RETRY_DELAY;
         let mut is_at_rest = false;
         loop {
             let mut has_acted = false;
@@ -104,6 +106,7 @@ impl<'a> Simulation<'a> {
             if self.steps.are_all_refused() {
                 return Ok(());
             }
+
             if is_at_rest && !has_acted {
                 let others = self
                     .nodes
@@ -123,6 +126,7 @@ impl<'a> Simulation<'a> {
                     self.remind_of(current.collect());
                 }
             }
+
             is_at_rest = !self.step_loops()? && !self.nodes.act(&replica);
             self.follow()?;
         }
@@ -137,7 +141,9 @@ impl<'a> Simulation<'a> {
                 self.follow()?;
             }
         }
-        let (state, replica) = (self.state(), &self.server.fork.replica);
+
+        let state = self.state();
+        let replica = &self.server.fork.replica;
         let since = std::mem::replace(&mut self.native_revision, state.revision());
         for native in NATIVE_LOOPS {
             let changed = native.changed(Some(since), &state);
@@ -195,7 +201,7 @@ fn unsettled(state: &Snapshot) -> Vec<(Key, Arc<Object>)> {
     let waits = |key: &Key, object: &Object| match &*key.resource {
         _ if object.metadata.deletion_timestamp.is_some() => true,
         "pods" => is_unbound(key, object) && workloads::is_running(object),
-        storage::CLAIMS => object.field_value("status")["phase"] == "Pending",
+        storage::CLAIMS => PersistentVolumeClaimStatus::new(&object.field_value("status")).phase() == "Pending",
         "namespaces" => false,
         _ => workloads::is_unfinished(object),
     };

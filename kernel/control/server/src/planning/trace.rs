@@ -1,6 +1,6 @@
 //! Notes what happens in a fork and cannot be read from its last state: the authors of deletions, and the lowest counts on the way.
 use super::workloads;
-use sampan_api::{Key, Object, json::FieldValue, pod_model::well_known::SERVICE_NAME, rpc::Origin};
+use sampan_api::{Key, Object, pod_model::well_known::SERVICE_NAME, rpc::Origin, views::EndpointSlice};
 use sampan_plugin_host::PendingEvent;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{
@@ -77,10 +77,12 @@ impl Trace {
 
     /// Notes the changes that have led to this state.
     pub fn note_changes(&mut self, events: &[Arc<Event>], state: &Snapshot) {
-        let (mut workloads, mut services) = (BTreeSet::new(), BTreeSet::new());
+        let mut workloads = BTreeSet::new();
+        let mut services = BTreeSet::new();
         for event in events {
             self.note_object(event);
-            let (key, before) = (&event.key, event.previous.as_deref());
+            let key = &event.key;
+            let before = event.previous.as_deref();
             let after = (event.kind != EventKind::Deleted).then_some(&*event.object);
             if key.resource == "pods" {
                 let pod = before.unwrap_or(&event.object);
@@ -102,6 +104,7 @@ impl Trace {
                 services.insert(service);
             }
         }
+
         for (levels, keys) in [(&mut self.ready_pods, workloads), (&mut self.endpoints, services)] {
             for key in keys {
                 levels
@@ -112,15 +115,19 @@ impl Trace {
     }
 
     fn note_object(&mut self, event: &Event) {
-        let (key, object, is_gone) = (&event.key, &event.object, event.kind == EventKind::Deleted);
+        let Event { key, object, .. } = event;
+        let is_gone = event.kind == EventKind::Deleted;
+
         let own = event.previous.as_deref();
         let own = own.filter(|before| before.metadata.resource_version > self.base.revision());
         self.written_bytes += if is_gone { 0 } else { object.footprint() };
         self.written_bytes = self.written_bytes.saturating_sub(own.map_or(0, Object::footprint));
+
         let origin = event.cause.origin.as_deref();
         if origin.is_some_and(|origin| !origin.user.is_empty()) {
             self.written.insert(key.clone());
         }
+
         let Some(real) = self.real(key, object) else {
             return;
         };
@@ -135,10 +142,8 @@ impl Trace {
 
 /// Counts the endpoints of a slice that get new connections.
 pub fn ready_endpoints(slice: &Object) -> i64 {
-    let endpoints = slice.field_value("endpoints");
-    let ready = endpoints
-        .items()
-        .iter()
-        .filter(|endpoint| endpoint["conditions"]["ready"] != false);
+    let endpoints = slice.field_value(EndpointSlice::ENDPOINTS.name);
+    let endpoints = EndpointSlice::ENDPOINTS.read(&endpoints).iter();
+    let ready = endpoints.filter(|endpoint| endpoint.conditions().ready() != Some(false));
     ready.map(|_| 1).sum()
 }

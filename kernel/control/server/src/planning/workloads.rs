@@ -1,9 +1,8 @@
 //! Reads pods and their workloads for a plan: which workload a pod belongs to, and how many pods a workload wants.
 use sampan_api::{
-    Key, Object, OwnerReference, definition,
-    json::FieldValue,
-    kinds,
+    Key, Object, OwnerReference, definition, kinds,
     pod_model::{conditions, is_finished},
+    views::{DaemonSetStatus, DeploymentSpec, DeploymentStatus, JobStatus, PodStatus, StatefulSetStatus},
 };
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -20,7 +19,7 @@ pub const RESOURCES: [&str; 6] = [
 
 /// Returns whether a pod counts for its workload: it is not terminating, and has not ended.
 pub fn is_running(pod: &Object) -> bool {
-    pod.metadata.deletion_timestamp.is_none() && !is_finished(pod.field_value("status")["phase"].text())
+    pod.metadata.deletion_timestamp.is_none() && !is_finished(PodStatus::new(&pod.field_value("status")).phase())
 }
 
 pub fn is_ready(pod: &Object) -> bool {
@@ -30,9 +29,10 @@ pub fn is_ready(pod: &Object) -> bool {
 /// Returns the number of pods that a workload wants; `None` for a kind that does not say so.
 pub fn desired(workload: &Object) -> Option<i64> {
     match workload.kind.as_str() {
-        "DaemonSet" => workload.field_value("status")["desiredNumberScheduled"].as_i64(),
+        // A DaemonSet does not say so before its controller has counted the nodes.
+        "DaemonSet" => workload.field_value("status")[DaemonSetStatus::DESIRED_NUMBER_SCHEDULED].as_i64(),
         "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" => {
-            workload.field_value("spec")["replicas"].as_i64().or(Some(1))
+            Some(DeploymentSpec::new(&workload.field_value("spec")).replicas())
         }
         _ => None,
     }
@@ -40,12 +40,13 @@ pub fn desired(workload: &Object) -> Option<i64> {
 
 /// Returns the number of pods that have the workload's latest template, if its kind has rollouts.
 pub fn updated(workload: &Object) -> Option<i64> {
-    let field = match workload.kind.as_str() {
-        "DaemonSet" => "updatedNumberScheduled",
-        "Deployment" | "StatefulSet" => "updatedReplicas",
-        _ => return None,
-    };
-    Some(workload.field_value("status")[field].number())
+    let status = || workload.field_value("status");
+    match workload.kind.as_str() {
+        "DaemonSet" => Some(DaemonSetStatus::new(&status()).updated_number_scheduled()),
+        "Deployment" => Some(DeploymentStatus::new(&status()).updated_replicas()),
+        "StatefulSet" => Some(StatefulSetStatus::new(&status()).updated_replicas()),
+        _ => None,
+    }
 }
 
 /// Returns whether the controller of an object in [`RESOURCES`] has pods to create or to replace.
@@ -55,7 +56,7 @@ pub fn is_unfinished(workload: &Object) -> bool {
         let has_ended = ["Complete", "Failed"]
             .iter()
             .any(|kind| conditions::is_true(&status, kind));
-        return !has_ended && status["active"].number() == 0;
+        return !has_ended && JobStatus::new(&status).active() == 0;
     };
     count(&status) != desired || updated(workload).is_some_and(|updated| updated != desired)
 }
@@ -65,8 +66,12 @@ pub fn lacks_pods(object: &Object) -> bool {
     desired(object).is_some_and(|desired| count(&object.field_value("status")) < desired)
 }
 
+/// Returns the pods that the status of any kind of workload counts.
 fn count(status: &Value) -> i64 {
-    let counts = [&status["replicas"], &status["currentNumberScheduled"]];
+    let counts = [
+        &status[DeploymentStatus::REPLICAS],
+        &status[DaemonSetStatus::CURRENT_NUMBER_SCHEDULED],
+    ];
     counts.into_iter().find_map(Value::as_i64).unwrap_or(0)
 }
 

@@ -1,8 +1,13 @@
 //! Reads metrics from the extension servers of `custom.metrics.k8s.io` and `external.metrics.k8s.io`, such as prometheus-adapter
 //! and KEDA. The requests are those of Kubernetes' autoscaler.
+use super::metric_spec::{identifier, series_selector};
 use futures::future::BoxFuture;
-use sampan_api::{ApiError, Key, LabelSelector, Object, Reason, definition, json::FieldValue, kinds, quantity};
-use sampan_kinds::horizontal_pod_autoscaler::metric_source;
+use sampan_api::{
+    ApiError, Key, LabelSelector, Object, Reason, definition,
+    json::FieldValue,
+    kinds, quantity,
+    views::{APIServiceSpec, CrossVersionObjectReference, MetricSpec},
+};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
@@ -32,8 +37,8 @@ pub(super) struct Adapter(Arc<Object>);
 
 impl Adapter {
     /// Returns the adapter for an entry of `spec.metrics`, if the cluster has one.
-    pub fn of(metric: &Value, state: &Snapshot) -> Option<Self> {
-        let names: &[&str] = match metric["type"].text() {
+    pub fn of(metric: MetricSpec<'_>, state: &Snapshot) -> Option<Self> {
+        let names: &[&str] = match metric.type_() {
             "Pods" | "Object" => &["v1beta2.custom.metrics.k8s.io", "v1beta1.custom.metrics.k8s.io"],
             "External" => &["v1beta1.external.metrics.k8s.io"],
             _ => &[],
@@ -42,7 +47,7 @@ impl Adapter {
             .iter()
             .filter_map(|name| state.get(&Key::new(API_SERVICES, "", name)));
         found
-            .find(|service| service.field_value("spec")["service"].is_object())
+            .find(|service| APIServiceSpec::new(&service.field_value("spec")).service().is_set())
             .map(Adapter)
     }
 
@@ -52,7 +57,8 @@ impl Adapter {
     /// `NotFound` if the adapter does not know the metric. Each message names the APIService.
     pub async fn read(&self, client: &dyn ExtensionClient, target: &str) -> Result<Vec<(String, i64)>, ApiError> {
         let spec = self.0.field_value("spec");
-        let target = format!("/apis/{}/{}/{target}", spec["group"].text(), spec["version"].text());
+        let spec = APIServiceSpec::new(&spec);
+        let target = format!("/apis/{}/{}/{target}", spec.group(), spec.version());
         let answer = client.get(&self.0, target, TIMEOUT).await;
         answer
             .and_then(|(status, body)| values(status, &body))
@@ -92,16 +98,16 @@ fn values(status: u16, body: &[u8]) -> Result<Vec<(String, i64)>, ApiError> {
 
 /// Returns the path below the API's version, and the query, for an entry of `spec.metrics`. `pods` selects the autoscaler's pods.
 pub(super) fn target(
-    metric: &Value,
+    metric: MetricSpec<'_>,
     namespace: &str,
     pods: &LabelSelector,
     state: &Snapshot,
 ) -> Result<String, ApiError> {
-    let source = metric_source(metric);
-    let (name, described) = (source["metric"]["name"].text(), &source["describedObject"]);
-    let series = serde_json::from_value(source["metric"]["selector"].clone()).unwrap_or_default();
-    let series = LabelSelector::from_json(&series)?.to_string();
-    let (path, labels, metric_labels) = match metric["type"].text() {
+    let name = identifier(metric).name();
+    let series = series_selector(metric)?.to_string();
+    let described = metric.object().described_object();
+
+    let (path, labels, metric_labels) = match metric.type_() {
         // The name is that of a resource, which client-go writes in lower case.
         "External" => (segment(&name.to_lowercase())?, series, String::new()),
         "Pods" => (format!("pods/*/{}", segment(name)?), pods.to_string(), series),
@@ -109,11 +115,12 @@ pub(super) fn target(
             // An autoscaler reads its own namespace, whichever it names.
             "namespaces" => (format!("metrics/{}", segment(name)?), String::new(), series),
             resource => {
-                let object = segment(described["name"].text())?;
+                let object = segment(described.name())?;
                 (format!("{resource}/{object}/{}", segment(name)?), String::new(), series)
             }
         },
     };
+
     let pairs = [("labelSelector", labels), ("metricLabelSelector", metric_labels)];
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.extend_pairs(pairs.iter().filter(|(_, selector)| !selector.is_empty()));
@@ -131,9 +138,9 @@ fn segment(name: &str) -> Result<String, ApiError> {
     Ok(String::from_iter(form_urlencoded::byte_serialize(name.as_bytes())).replace('+', "%20"))
 }
 
-fn resource_of(reference: &Value, state: &Snapshot) -> Result<String, ApiError> {
-    let kind = reference["kind"].text();
-    let mut custom = state.custom_kinds_in(definition::group_of(reference["apiVersion"].text()));
+fn resource_of(reference: CrossVersionObjectReference<'_>, state: &Snapshot) -> Result<String, ApiError> {
+    let kind = reference.kind();
+    let mut custom = state.custom_kinds_in(definition::group_of(reference.api_version()));
     match custom.find(|known| known.definition.names.kind == kind) {
         Some(known) => Ok(known.resource.to_string()),
         None => Ok(kinds::of_name(kind)?.resource.to_owned()),
@@ -149,7 +156,12 @@ mod tests {
     fn a_request_stays_in_the_namespace() {
         let of = |kind: &str, name: &str, metric: &str| {
             let metric = json!({"type": "Object", "object": {"describedObject": {"kind": kind, "name": name}, "metric": {"name": metric}}});
-            target(&metric, "shop", &LabelSelector::default(), &Snapshot::default())
+            target(
+                MetricSpec::new(&metric),
+                "shop",
+                &LabelSelector::default(),
+                &Snapshot::default(),
+            )
         };
         assert_eq!(
             of("Namespace", "other", "a|b ?").unwrap(),

@@ -2,7 +2,10 @@
 //!
 //! Controllers read it as the autoscaler `NAME/scale`, which spares them the definition and its schema.
 use super::AUTOSCALERS;
-use sampan_api::{ApiError, Key, LabelSelector, Object, definition};
+use sampan_api::{
+    ApiError, Key, LabelSelector, Object, definition,
+    views::{CrossVersionObjectReference, HorizontalPodAutoscalerSpec},
+};
 use sampan_custom::KindVersion;
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -20,20 +23,23 @@ impl CustomTarget {
     ///
     /// # Errors
     /// `BadRequest` with the reason why it cannot be scaled.
-    pub fn of(reference: &Value, namespace: &str, state: &Snapshot) -> Result<Self, ApiError> {
-        let [api_version, kind, name] =
-            ["apiVersion", "kind", "name"].map(|field| reference[field].as_str().unwrap_or_default());
+    pub fn of(reference: CrossVersionObjectReference<'_>, namespace: &str, state: &Snapshot) -> Result<Self, ApiError> {
+        let kind = reference.kind();
+        let name = reference.name();
         let fail = |why: &str| ApiError::bad_request(format!("{kind} \"{name}\" {why}"));
-        let mut kinds = state.custom_kinds_in(definition::group_of(api_version));
+
+        let mut kinds = state.custom_kinds_in(definition::group_of(reference.api_version()));
         let found = kinds.find(|known| known.definition.names.kind == kind);
         let found =
             found.ok_or_else(|| fail("has no CustomResourceDefinition: install it, or correct spec.scaleTargetRef"))?;
         let object = state.get(&Key::new(&found.resource, namespace, name));
         let object = object.ok_or_else(|| fail("not found: create it, or correct spec.scaleTargetRef"))?;
+
         let version = KindVersion::of_object(state, &found.resource, &object);
         let paths = version.as_ref().and_then(KindVersion::scale);
         let paths =
             paths.ok_or_else(|| fail("has no subresource scale in its stored version: add it to the definition"))?;
+
         let whole = object.to_value();
         let selector = whole
             .pointer(&paths.label_selector_path.replace('.', "/"))
@@ -56,11 +62,15 @@ pub fn document(key: &Key, state: &Snapshot) -> Option<Arc<Object>> {
         .strip_suffix("/scale")
         .filter(|_| &*key.resource == AUTOSCALERS)?;
     let autoscaler = state.get(&key.sibling(name))?;
-    let scale = match CustomTarget::of(&autoscaler.field_value("spec")["scaleTargetRef"], &key.namespace, state) {
+
+    let spec = autoscaler.field_value("spec");
+    let reference = HorizontalPodAutoscalerSpec::new(&spec).scale_target_ref();
+    let scale = match CustomTarget::of(reference, &key.namespace, state) {
         Ok(target) => json!({"resource": target.resource, "replicasPath": target.replicas_path,
             "selector": target.selector.to_json()}),
         Err(error) => json!({"problem": error.message}),
     };
+
     let mut document = Object::new(autoscaler.kind_info().ok()?, &key.namespace, &key.name);
     document.set_field("scale", &scale);
     Some(Arc::new(document))

@@ -6,6 +6,7 @@
 mod adapter;
 pub mod custom_target;
 mod exposition;
+mod metric_spec;
 mod sampler;
 mod scrape;
 mod store;
@@ -20,7 +21,10 @@ use futures::{
     future::{AbortHandle, abortable},
     stream::FuturesUnordered,
 };
-use sampan_api::{ApiError, Key, Object, Selection, json::FieldValue, pod_model::conditions};
+use sampan_api::{
+    ApiError, Key, Object, Selection,
+    views::{HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus},
+};
 use sampan_kinds::horizontal_pod_autoscaler::sample_seconds;
 use sampan_replica::leads;
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -103,6 +107,7 @@ async fn follow(nodes: &NodeClients, extensions: &dyn ExtensionClient, samples: 
     };
     let mut changed: Vec<Key> = state.list(&Selection::of(AUTOSCALERS)).map(|(key, _)| key).collect();
     drop(state);
+
     let usage = UsageCache::default();
     // The samplers share this task, so that thousands of them take one thread at most.
     let mut samplers = FuturesUnordered::new();
@@ -132,6 +137,7 @@ async fn follow(nodes: &NodeClients, extensions: &dyn ExtensionClient, samples: 
                 running.insert(key, (autoscaler, handle));
             }
         }
+
         tokio::select! {
             batch = changes.next() => match batch {
                 Some(batch) => changed.extend(batch.events.iter().map(|event| event.key.clone())),
@@ -157,19 +163,28 @@ fn is_idle(autoscaler: &Object) -> bool {
     if !autoscaler.may_mention("status", SCALED_TO_ZERO) {
         return false;
     }
-    let (spec, status) = (autoscaler.field_value("spec"), autoscaler.field_value("status"));
-    let holds = |kind: &str| conditions::find(&status, kind).filter(|condition| condition["status"] == "True");
-    status["currentReplicas"] == 0
-        && status["desiredReplicas"] == 0
+
+    let status = autoscaler.field_value("status");
+    let status = HorizontalPodAutoscalerStatus::new(&status);
+    let holds = |kind: &str| {
+        let found = status.conditions().iter().find(|one| one.type_() == kind);
+        found.filter(|one| one.status() == "True")
+    };
+    // A count that is missing is not known to be zero.
+    status.json()[HorizontalPodAutoscalerStatus::CURRENT_REPLICAS] == 0
+        && status.json()[HorizontalPodAutoscalerStatus::DESIRED_REPLICAS] == 0
         && holds(SCALED_TO_ZERO).is_some()
         && holds("AbleToScale").is_some()
-        && holds("ScalingActive").is_some_and(|active| active["observedGeneration"] == autoscaler.metadata.generation)
-        && measures_only_its_target(&spec)
+        && holds("ScalingActive")
+            .is_some_and(|active| active.observed_generation() == Some(autoscaler.metadata.generation))
+        && measures_only_its_target(HorizontalPodAutoscalerSpec::new(&autoscaler.field_value("spec")))
 }
 
-fn measures_only_its_target(spec: &serde_json::Value) -> bool {
-    let mut types = spec["metrics"].items().iter().map(|metric| metric["type"].text());
-    !types.any(|kind| matches!(kind, "Object" | "External"))
+fn measures_only_its_target(spec: HorizontalPodAutoscalerSpec<'_>) -> bool {
+    !spec
+        .metrics()
+        .iter()
+        .any(|metric| matches!(metric.type_(), "Object" | "External"))
 }
 
 #[cfg(test)]

@@ -4,16 +4,19 @@ use super::{
     adapter::{self, Adapter},
     custom_target::CustomTarget,
     exposition::SeriesSum,
-    measures_only_its_target,
+    measures_only_its_target, metric_spec,
     scrape::scrape,
     usage::UsageCache,
 };
 use crate::node_clients::NodeClients;
 use futures::future::join_all;
-use sampan_api::{ApiError, Key, LabelSelector, Object, Reason, Selection, dormant, json::FieldValue, kinds};
-use sampan_kinds::horizontal_pod_autoscaler::{has_pods, is_custom, metric_source, sample_seconds};
+use sampan_api::{
+    ApiError, Key, LabelSelector, Object, Reason, Selection, dormant, kinds,
+    views::{CrossVersionObjectReference, DeploymentSpec, HorizontalPodAutoscalerSpec, MetricSpec, PodStatus},
+};
+use sampan_kinds::horizontal_pod_autoscaler::{has_pods, is_custom, sample_seconds};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     collections::{BTreeMap, HashMap},
     hash::{BuildHasher, RandomState},
@@ -52,7 +55,7 @@ struct Sampler<'a> {
     nodes: &'a NodeClients,
     extensions: &'a dyn ExtensionClient,
     usage: &'a UsageCache,
-    spec: &'a Value,
+    spec: HorizontalPodAutoscalerSpec<'a>,
     namespace: &'a str,
     scrapes: Semaphore,
     started: Instant,
@@ -68,37 +71,39 @@ pub async fn run(
     autoscaler: Arc<Object>,
 ) {
     let spec = autoscaler.field_value("spec");
-    let (Some(seconds), Some(metrics)) = (sample_seconds(&autoscaler.metadata), spec["metrics"].as_array()) else {
+    let spec = HorizontalPodAutoscalerSpec::new(&spec);
+    let metrics = spec.metrics();
+    let Some(seconds) = sample_seconds(&autoscaler.metadata).filter(|_| metrics.json().is_array()) else {
         return;
     };
     let sampler = Sampler {
         nodes,
         extensions,
         usage,
-        spec: &spec,
+        spec,
         namespace: &key.namespace,
         scrapes: Semaphore::new(MAX_SCRAPES),
         started: Instant::now(),
     };
+
     let mut at_ms = nodes.replica.now_millis();
     // The controller polls until the first sample, so that comes at once if there is no rate to wait for.
     let mut since_ms = sampler.has_nothing_to_measure().then_some(at_ms);
     let mut measured: Vec<Measured> = metrics.iter().map(|_| Measured::default()).collect();
     let interval_ms = seconds * 1000;
     let own_offset_ms = RandomState::new().hash_one(&key) % interval_ms;
+
     loop {
-        let adapted = metrics
-            .iter()
-            .filter(|metric| sampler.adapter(metric).is_some())
-            .count();
+        let adapted = sampler.count_adapted();
         // KEDA keeps idle workloads at 0 replicas, and each request to it may cost one to a paid service.
-        if adapted > 0 && spec["minReplicas"] != 0 && sampler.has_no_replicas() {
+        if adapted > 0 && spec.min_replicas() != 0 && sampler.has_no_replicas() {
             store.remove(&key);
             tokio::time::sleep(Duration::from_millis(interval_ms)).await;
             at_ms = nodes.replica.now_millis();
             continue;
         }
-        let pods = sampler.pods_of(&spec["scaleTargetRef"]);
+
+        let pods = sampler.pods_of(spec.scale_target_ref());
         let shared_with = store.select(
             &key,
             pods.iter().flatten().map(|pod| pod.metadata.name.clone()).collect(),
@@ -117,6 +122,7 @@ pub async fn run(
                 "metrics": measured});
             store.publish(&key, &autoscaler, &sample);
         }
+
         tokio::time::sleep(Duration::from_millis(next_ms - now_ms)).await;
         (since_ms, at_ms) = (Some(at_ms), next_ms);
     }
@@ -124,30 +130,38 @@ pub async fn run(
 
 impl Sampler<'_> {
     fn has_nothing_to_measure(&self) -> bool {
-        self.spec["minReplicas"] == 0 && measures_only_its_target(self.spec) && self.has_no_replicas()
+        self.spec.min_replicas() == 0 && measures_only_its_target(self.spec) && self.has_no_replicas()
     }
 
     fn has_no_replicas(&self) -> bool {
-        let reference = &self.spec["scaleTargetRef"];
-        !is_custom(reference)
-            && self
-                .object(reference)
-                .is_ok_and(|target| target.field_value("spec")["replicas"] == 0)
+        let reference = self.spec.scale_target_ref();
+        // All built-in kinds that can be scaled have their replicas where a Deployment has.
+        let is_empty = |target: Arc<Object>| DeploymentSpec::new(&target.field_value("spec")).replicas() == 0;
+        !is_custom(reference.json()) && self.object(reference).is_ok_and(is_empty)
     }
 
-    fn adapter(&self, metric: &Value) -> Option<Adapter> {
+    /// Returns the number of metrics that have an adapter.
+    fn count_adapted(&self) -> usize {
+        self.spec
+            .metrics()
+            .iter()
+            .filter_map(|metric| self.adapter(metric))
+            .count()
+    }
+
+    fn adapter(&self, metric: MetricSpec<'_>) -> Option<Adapter> {
         Adapter::of(metric, &self.nodes.replica.snapshot())
     }
 
     /// The metrics that pods report keep working when an adapter is installed for others.
-    async fn measure(&self, metric: &Value, of_target: &Pods, before: Measured, at_ms: u64) -> Measured {
+    async fn measure(&self, metric: MetricSpec<'_>, of_target: &Pods, before: Measured, at_ms: u64) -> Measured {
         let of_pods = self.measure_pods(metric, of_target, before, at_ms);
         let Some(adapter) = self.adapter(metric) else {
             return of_pods.await;
         };
         let of_adapter = self.ask(&adapter, metric, of_target);
         let reported = |measured: Measured| Some(measured).filter(|measured| !measured.readings.is_empty());
-        let measured = if metric["type"] == "External" {
+        let measured = if metric.type_() == "External" {
             // Exporters come first, since KEDA answers an unknown metric as it does a failure.
             match reported(of_pods.await) {
                 Some(measured) => Ok(measured),
@@ -165,11 +179,11 @@ impl Sampler<'_> {
         })
     }
 
-    async fn ask(&self, adapter: &Adapter, metric: &Value, of_target: &Pods) -> Result<Measured, ApiError> {
-        let selector = self.selector_of(&self.spec["scaleTargetRef"])?.unwrap_or_default();
+    async fn ask(&self, adapter: &Adapter, metric: MetricSpec<'_>, of_target: &Pods) -> Result<Measured, ApiError> {
+        let selector = self.selector_of(self.spec.scale_target_ref())?.unwrap_or_default();
         let target = adapter::target(metric, self.namespace, &selector, &self.nodes.replica.snapshot())?;
         let values = adapter.read(self.extensions, &target).await?;
-        let pods = if metric["type"] == "Pods" {
+        let pods = if metric.type_() == "Pods" {
             let by_name: HashMap<String, i64> = values.into_iter().collect();
             let pods = of_target.iter().flatten().map(|pod| &pod.metadata);
             pods.filter_map(|pod| Some((pod.uid.clone(), *by_name.get(&pod.name)?)))
@@ -184,13 +198,14 @@ impl Sampler<'_> {
         })
     }
 
-    async fn measure_pods(&self, metric: &Value, of_target: &Pods, before: Measured, at_ms: u64) -> Measured {
-        let (source, mut measured) = (metric_source(metric), Measured::default());
-        let is_external = metric["type"] == "External";
-        let pods = match metric["type"].as_str() {
-            Some("External") => LabelSelector::parse(EXPORTERS).map(|labels| self.selected(labels)),
-            Some("Object") if has_pods(&source["describedObject"]) => self.pods_of(&source["describedObject"]),
-            Some("Object") => Err(ApiError::bad_request(
+    async fn measure_pods(&self, metric: MetricSpec<'_>, of_target: &Pods, before: Measured, at_ms: u64) -> Measured {
+        let mut measured = Measured::default();
+        let is_external = metric.type_() == "External";
+        let described = metric.object().described_object();
+        let pods = match metric.type_() {
+            "External" => LabelSelector::parse(EXPORTERS).map(|labels| self.selected(labels)),
+            "Object" if has_pods(described.json()) => self.pods_of(described),
+            "Object" => Err(ApiError::bad_request(
                 "an object of this kind needs an adapter that serves custom.metrics.k8s.io",
             )),
             _ => of_target.clone(),
@@ -199,7 +214,10 @@ impl Sampler<'_> {
             measured.problem = Some(error.message);
             Vec::new()
         });
-        pods.retain(|pod| pod.metadata.deletion_timestamp.is_none() && pod.field_value("status")["phase"] == "Running");
+        pods.retain(|pod| {
+            pod.metadata.deletion_timestamp.is_none() && PodStatus::new(&pod.field_value("status")).phase() == "Running"
+        });
+
         let readings = join_all(pods.iter().map(|pod| self.read(metric, pod, at_ms))).await;
         for (pod, reading) in pods.iter().zip(readings) {
             let uid = &pod.metadata.uid;
@@ -218,6 +236,7 @@ impl Sampler<'_> {
                 }
             }
         }
+
         if is_external && measured.pods.is_empty() && measured.problem.is_none() {
             measured.problem = Some(format!(
                 "no running pod with the label {EXPORTERS} reports it, and no APIService serves external.metrics.k8s.io"
@@ -226,22 +245,21 @@ impl Sampler<'_> {
         measured
     }
 
-    async fn read(&self, metric: &Value, pod: &Object, at_ms: u64) -> Result<Reading, ReadError> {
-        let source = metric_source(metric);
-        if let Some(resource) = source["name"].as_str() {
-            return self
-                .usage
-                .read(self.nodes, pod, resource, source["container"].as_str(), at_ms)
-                .await;
+    async fn read(&self, metric: MetricSpec<'_>, pod: &Object, at_ms: u64) -> Result<Reading, ReadError> {
+        if let Some((resource, container)) = metric_spec::resource(metric) {
+            return self.usage.read(self.nodes, pod, resource, container, at_ms).await;
         }
+
         // A sleeper has no load, and a scrape would wake it. Other types of metrics are not about the pod itself.
-        let may_sleep = metric["type"] == "Pods" && dormant::has_handler(&pod.metadata);
+        let may_sleep = metric.type_() == "Pods" && dormant::has_handler(&pod.metadata);
         if may_sleep && self.usage.is_asleep(self.nodes, pod, at_ms).await {
             return Ok(Reading::Gauge(0.0));
         }
-        let metric = &source["metric"];
-        let selector = serde_json::from_value(metric["selector"].clone()).unwrap_or_default();
-        let mut sum = SeriesSum::new(metric["name"].text(), LabelSelector::from_json(&selector)?);
+
+        let mut sum = SeriesSum::new(
+            metric_spec::identifier(metric).name(),
+            metric_spec::series_selector(metric)?,
+        );
         let permit = tokio::time::timeout(SCRAPES_TIMEOUT, self.scrapes.acquire()).await;
         let _permit = permit.map_err(|_| ReadError::Timeout("the pods before it".to_owned()))?;
         // Boxed, since most pods of a large target only wait for a permit.
@@ -250,25 +268,28 @@ impl Sampler<'_> {
     }
 
     /// Returns the pod that a reference names, or the pods that its object selects.
-    fn pods_of(&self, reference: &Value) -> Pods {
-        if reference["kind"] == "Pod" && !is_custom(reference) {
+    fn pods_of(&self, reference: CrossVersionObjectReference<'_>) -> Pods {
+        if reference.kind() == "Pod" && !is_custom(reference.json()) {
             return Ok(vec![self.object(reference)?]);
         }
         let labels = self.selector_of(reference)?;
         Ok(labels.map(|labels| self.selected(labels)).unwrap_or_default())
     }
 
-    fn selector_of(&self, reference: &Value) -> Result<Option<LabelSelector>, ApiError> {
-        if is_custom(reference) {
+    fn selector_of(&self, reference: CrossVersionObjectReference<'_>) -> Result<Option<LabelSelector>, ApiError> {
+        if is_custom(reference.json()) {
             let target = CustomTarget::of(reference, self.namespace, &self.nodes.replica.snapshot())?;
             return Ok(Some(target.selector));
         }
         self.object(reference).map(|object| LabelSelector::of(&object))
     }
 
-    fn object(&self, reference: &Value) -> Result<Arc<Object>, ApiError> {
-        let text = |field: &str| reference[field].text();
-        let key = Key::new(kinds::of_name(text("kind"))?.resource, self.namespace, text("name"));
+    fn object(&self, reference: CrossVersionObjectReference<'_>) -> Result<Arc<Object>, ApiError> {
+        let key = Key::new(
+            kinds::of_name(reference.kind())?.resource,
+            self.namespace,
+            reference.name(),
+        );
         self.nodes.replica.snapshot().require(&key)
     }
 

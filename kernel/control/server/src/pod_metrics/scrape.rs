@@ -2,7 +2,10 @@
 use super::{ReadError, TIMEOUT, exposition::SeriesSum};
 use crate::node_clients::NodeClients;
 use http_body_util::BodyExt;
-use sampan_api::{ApiError, Object, dormant};
+use sampan_api::{
+    ApiError, Object, dormant,
+    views::{Container, PodSpec},
+};
 use sampan_http::redirect::{Get, GetError, Policy};
 use std::fmt::Display;
 use tokio::io::DuplexStream;
@@ -61,16 +64,14 @@ async fn follow<F: Future<Output = Result<(), ApiError>>>(
 /// Returns the port with the name `metrics`, or else the first TCP port.
 fn declared_port(pod: &Object) -> Option<u16> {
     let spec = pod.field_value("spec");
-    let containers = ["containers", "initContainers"]
-        .into_iter()
-        .filter_map(|field| spec[field].as_array())
-        .flatten();
-    let ports = containers
-        .filter_map(|container| container["ports"].as_array())
-        .flatten();
-    let tcp = ports.filter(|port| port["protocol"].as_str().is_none_or(|protocol| protocol == "TCP"));
-    let port = tcp.min_by_key(|port| port["name"] != "metrics")?;
-    port["containerPort"].as_u64()?.try_into().ok()
+    let spec = PodSpec::new(&spec);
+
+    let containers = spec.containers().iter().chain(spec.init_containers());
+    let tcp = containers
+        .flat_map(Container::ports)
+        .filter(|port| port.protocol() == "TCP");
+    let port = tcp.min_by_key(|port| port.name() != "metrics")?;
+    port.container_port().try_into().ok()
 }
 
 /// Passes the response to `sum`. Returns false if it is a redirect that must be followed.

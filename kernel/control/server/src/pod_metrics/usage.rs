@@ -2,7 +2,12 @@
 use super::{ReadError, Reading, TIMEOUT};
 use crate::node_clients::NodeClients;
 use parking_lot::Mutex;
-use sampan_api::{Object, json::FieldValue, pod_model::containers, rpc};
+use sampan_api::{
+    Object,
+    pod_model::containers,
+    rpc,
+    views::{Container, PodSpec},
+};
 use std::{collections::HashMap, sync::Arc};
 use tokio::sync::OnceCell;
 
@@ -52,6 +57,7 @@ impl UsageCache {
             .await
             .as_ref()
             .map_err(Clone::clone)?;
+
         let running = node.pods.iter().find(|known| known.uid == pod.metadata.uid);
         let mut sum = 0.0;
         for name in only.map_or(containers, |name| vec![name.to_owned()]) {
@@ -64,6 +70,7 @@ impl UsageCache {
             };
             sum += value.ok_or(ReadError::NoCgroup)? as f64;
         }
+
         Ok(match resource {
             "cpu" => Reading::Counter {
                 total: sum / 1e6,
@@ -77,8 +84,11 @@ impl UsageCache {
 /// Returns the name of a pod's node, and those of its containers and sidecars.
 fn placement(pod: &Object) -> (String, Vec<String>) {
     let spec = pod.field_value("spec");
-    let names = containers::long_running(&spec).filter_map(|container| container["name"].as_str());
-    (spec["nodeName"].text().to_owned(), names.map(str::to_owned).collect())
+    let names = containers::long_running(&spec).map(|container| Container::new(container).name());
+    (
+        PodSpec::new(&spec).node_name().to_owned(),
+        names.map(str::to_owned).collect(),
+    )
 }
 
 async fn fetch(nodes: &NodeClients, name: &str) -> Result<rpc::NodeUsage, ReadError> {

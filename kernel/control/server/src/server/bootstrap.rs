@@ -11,7 +11,7 @@ use crate::{
     },
     plugins::builtins,
 };
-use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
+use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack, views::MemberSpec};
 use sampan_auth::{authentication::AccountTokens, authorization::roles, keys::SharedKeys};
 use sampan_kinds::namespace;
 use sampan_replica::{
@@ -56,6 +56,7 @@ pub async fn bootstrap(
     if !is_new || digests.iter().any(|digest| precompiled.wasm(digest).is_none()) {
         builtins::upload(replica, &plugins, &digests).await?;
     }
+
     let state = replica.snapshot();
     let mut plans = Vec::new();
     for name in [sampan_api::DEFAULT_NAMESPACE, sampan_kinds::namespace::SYSTEM_NAMESPACE] {
@@ -71,6 +72,7 @@ pub async fn bootstrap(
         plans.extend(first_classes::of_storage()?.into_iter().map(Plan::from));
     }
     plans.extend(builtins::plans(&state, &plugins, &digests)?);
+
     for result in replica.commit(plans).await? {
         match result {
             // Another server has created it.
@@ -78,6 +80,7 @@ pub async fn bootstrap(
             other => drop(other?),
         }
     }
+
     if let Err(error) = sampan_auth::keys::ensure_token_key(keys, is_new).await {
         tracing::warn!(%error, "cannot create the key of tokens: run `sampan token rotate-key`");
     }
@@ -112,11 +115,13 @@ fn first_member(config: &ServerConfig, own: &LocalMember) -> Result<Write, ApiEr
         Ok(range) => spec_of(range),
         Err(_) => json!({}),
     };
-    spec["id"] = own.member.into();
-    spec["address"] = own.address.clone().into();
+    spec[MemberSpec::ID] = own.member.into();
+    spec[MemberSpec::ADDRESS] = own.address.clone().into();
+
     let mut status = config.build.status();
     let settings = of_settings("", config.runs_agent, &config.protections);
     merge_patch(&mut status, &settings);
+
     let member = new_object(peers::RESOURCE, &config.name)?
         .with_field("spec", &spec)
         .with_field("status", &status);

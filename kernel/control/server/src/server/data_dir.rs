@@ -20,9 +20,26 @@ pub async fn open(
     if config.alone && !config.repair && !holds_state(&config.data) {
         return Err(OpenError::NothingLeft(config.data.clone()).into());
     }
+    let mut own = replica_config(config)?;
+    if own.joins && !holds_state(&own.dir) {
+        // The whole directory may be gone, and a member must not start without the entries that it has confirmed.
+        require_authority(&own.dir).map_err(|_| StartError::Emptied(own.dir.clone()))?;
+    }
+
+    let keys = open_keys(config, &mut own)?;
+    let replica = open_or_repair(config, &mut own, post).await?;
+
+    let checked = check_identity(&own, &replica).await;
+    if checked.is_err() {
+        replica.shutdown().await;
+    }
+    checked.map(|cluster| (replica, cluster, keys))
+}
+
+fn replica_config(config: &ServerConfig) -> Result<ReplicaConfig, StartError> {
     let joined = config.enrolled.as_ref();
     let first_id = joined.map_or(FIRST_MEMBER, |enrolled| enrolled.member);
-    let mut own = ReplicaConfig {
+    Ok(ReplicaConfig {
         dir: config.data.clone(),
         cluster: match joined {
             Some(enrolled) => enrolled.cluster.clone(),
@@ -33,23 +50,11 @@ pub async fn open(
         alone: config.alone,
         quota_bytes: config.quota_bytes,
         keys: Default::default(),
-    };
-    let open = |own: &ReplicaConfig| {
-        if repair::has_had_state(&own.dir) && !holds_state(&own.dir) {
-            return Err(Damage::NoCheckpoint(own.dir.clone()).into());
-        }
-        let post = post.clone();
-        let send = move |message| {
-            if let Some(peers) = post.get() {
-                peers.post(message);
-            }
-        };
-        ReplicaHandle::open_in_group(own, Box::new(send))
-    };
-    if own.joins && !holds_state(&own.dir) {
-        // The whole directory may be gone, and a member must not start without the entries that it has confirmed.
-        require_authority(&own.dir).map_err(|_| StartError::Emptied(own.dir.clone()))?;
-    }
+    })
+}
+
+/// Opens the keys that encrypt the server's files, and gives them to the replica.
+fn open_keys(config: &ServerConfig, own: &mut ReplicaConfig) -> Result<DiskKeys, StartError> {
     let keys = {
         let _lock = Lock::take(&own.dir)?;
         DiskKeys::open(&own.dir, config.encryption_key_file.as_deref(), true)?
@@ -59,13 +64,23 @@ pub async fn open(
         // The keys of a new cluster are never on the disk in plain.
         keys.files().begin_encryption();
     }
+    Ok(keys)
+}
+
+/// Opens the replica. Damaged files are repaired first, and an interrupted repair is finished.
+async fn open_or_repair(
+    config: &ServerConfig,
+    own: &mut ReplicaConfig,
+    post: &Arc<OnceLock<Arc<Peers>>>,
+) -> Result<ReplicaHandle, StartError> {
     // Builds that keep no watermark record no members either.
     let has_lost_watermark = repair::has_had_state(&own.dir) && !own.has_watermark();
-    repair::resume(config, &mut own).await?;
-    let replica = match open(&own) {
+    repair::resume(config, own).await?;
+
+    let replica = match open_replica(own, post) {
         Err(OpenError::Damaged(damage)) => {
-            repair::run(config, &mut own, damage.to_string()).await?;
-            open(&own)?
+            repair::run(config, own, damage.to_string()).await?;
+            open_replica(own, post)?
         }
         Ok(replica) if has_lost_watermark => {
             let damage = format!(
@@ -73,10 +88,10 @@ pub async fn open(
                 own.dir.join("watermark").display()
             );
             // Other servers have what this one lacks, and --force-new-cluster has raised the revision.
-            if is_alone(&own, &replica) && !own.alone {
+            if is_alone(own, &replica) && !own.alone {
                 replica.shutdown().await;
-                repair::raise_revision(&own, &damage)?;
-                open(&own)?
+                repair::raise_revision(own, &damage)?;
+                open_replica(own, post)?
             } else {
                 tracing::warn!("{damage} on this server");
                 replica
@@ -84,11 +99,21 @@ pub async fn open(
         }
         opened => opened?,
     };
-    let checked = check_identity(&own, &replica).await;
-    if checked.is_err() {
-        replica.shutdown().await;
+    Ok(replica)
+}
+
+fn open_replica(own: &ReplicaConfig, post: &Arc<OnceLock<Arc<Peers>>>) -> Result<ReplicaHandle, OpenError> {
+    if repair::has_had_state(&own.dir) && !holds_state(&own.dir) {
+        return Err(Damage::NoCheckpoint(own.dir.clone()).into());
     }
-    checked.map(|cluster| (replica, cluster, keys))
+
+    let post = post.clone();
+    let send = move |message| {
+        if let Some(peers) = post.get() {
+            peers.post(message);
+        }
+    };
+    ReplicaHandle::open_in_group(own, Box::new(send))
 }
 
 fn is_alone(own: &ReplicaConfig, replica: &ReplicaHandle) -> bool {

@@ -1,5 +1,6 @@
 //! Starts and stops the control plane: the order of its parts.
 mod address;
+mod background;
 mod bootstrap;
 mod certificate;
 mod config;
@@ -16,16 +17,14 @@ pub use health::Health;
 pub use quorum::{MissingVoters, Quorum};
 
 use crate::{
-    StartError, aggregation,
+    StartError,
     api_server::{LocalService, RunningServer, serve, transport_threads::TransportThreads},
     backup::Target,
-    credentials::{certificates::OwnCertificateService, signing_requests},
+    credentials::certificates::OwnCertificateService,
     history::History,
-    loops::{flow_control, identity_lease, kept_objects, kube_dns, owned_hosts, quota_status, system_objects},
     membership::{self, pod_range, removal},
-    migrations,
     node_clients::NodeClients,
-    plugins::{builtins, controller_api::ControllerApi, supervisor::Policies},
+    plugins::{controller_api::ControllerApi, supervisor::Policies},
 };
 use address::{advertised, bind, duplicate, listen_error};
 use bootstrap::bootstrap;
@@ -35,7 +34,6 @@ use sampan_api::{Reason, dual_stack::ClusterRanges, version::OLDEST_PEER_LEVEL};
 use sampan_auth::{
     audit::{AuditConfig, AuditLog},
     authentication::{AccountTokens, Authenticator},
-    authorization::roles,
     keys::{DiskKeys, Encryption, SharedKeys},
     pki::Authority,
     revocation,
@@ -106,14 +104,17 @@ impl Server {
                 source,
             })?;
         }
+
         let precompiled = config.compiler.precompiled();
         sampan_state::set_static_blobs(move |digest| precompiled.wasm(digest));
+
         // The replica comes first: it locks the directory, and only the holder of the lock may write there.
         let post = Arc::default();
         let (replica, cluster, disk) = data_dir::open(&config, &post).await?;
         config.take_identity(&replica.snapshot(), replica.status().member);
         // No writer checks the features of lower levels, and the state machine enforces them only from their level on.
         replica.hold_writes_below(OLDEST_PEER_LEVEL.min(config.build.level));
+
         let started = Self::start_on(config, cluster, disk, replica.clone(), &post).await;
         if started.is_err() {
             replica.shutdown().await;
@@ -130,35 +131,32 @@ impl Server {
     ) -> Result<Self, StartError> {
         check_build(&config, &replica)?;
         let port = listen(config.listen).await?;
+
         let authority = Authority::open_in(disk.files(), &config.cluster_name)?;
         let authority = Arc::new(authority.with_lifetimes(config.lifetimes));
         let keys = Arc::new(SharedKeys::open(disk.files(), replica.clone())?);
         let encryption = Arc::new(Encryption::new(disk, replica.clone()));
-        let (issuer, oidc) = (config.issuer.clone(), config.authentication.clone());
-        let authenticator = Authenticator::new(replica.clone(), authority.clone(), keys.clone(), issuer, oidc);
+        let authenticator = authenticator(&config, &replica, &authority, &keys);
         let audit = config.audit.clone().map(open_audit_log).transpose()?;
+
         let advertised = advertised(&config, port.address);
         let names = config.certificate_names(port.address, &advertised, &replica.snapshot());
         let kube_api = config.advertised_kube_api(&advertised);
         revocation::update_generation(&authority.generation, &replica);
         let certificate = OwnCertificate::issue(&authority, &config.name, names)?;
         let credentials = certificate.credentials().clone();
-        let peers = connect_peers(
-            &config,
-            cluster,
-            advertised,
-            credentials.clone(),
-            &replica,
-            &port.threads,
-        );
+
+        let peers = connect_peers(&config, cluster, advertised, &credentials, &replica, &port.threads);
         let _ = post.set(peers.clone());
         let closing = CancellationToken::new();
         let members = spawn_loop(membership::keep(replica.clone(), peers.clone(), closing.clone()));
         let renewer = certificate.renewer().clone();
         let tasks = [members, spawn_loop(certificate.keep(replica.clone(), closing.clone()))];
+
         if bootstraps(&replica, &config) {
             create_first_objects(&replica, &config, &peers, &authenticator.accounts, &keys, &encryption).await?;
         }
+
         let engine = plugin_engine(&config)?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
         let (controllers, policies) = start_policies(&config, &replica, &engine, &events);
@@ -187,9 +185,10 @@ impl Server {
             engine,
         };
         parts.controllers.set_reviewer(&parts.admission);
+
         let mut server = Self::serve(&parts, audit, port).await?;
         server.tasks.extend(tasks);
-        server.tasks.extend(spawn_background_tasks(&parts));
+        server.tasks.extend(background::spawn_all(&parts));
         tracing::info!(address = %server.address, cluster = config.cluster_name, "the control plane is ready");
         Ok(server)
     }
@@ -205,9 +204,11 @@ impl Server {
         let history = History::new(parts.replica.clone(), &parts.config.name, &parts.config.data);
         let services = parts.services(parts.inspection(history.clone()));
         let steps = parts.authentication(audit, services.objects.clone());
-        let (credentials, lifecycle) = (parts.certificate.credentials.clone(), parts.lifecycle.clone());
+        let credentials = parts.certificate.credentials.clone();
+        let lifecycle = parts.lifecycle.clone();
         let mut tasks = parts.spawn_service_loops(&services, &steps);
         tasks.push(spawn_loop(history.keep(lifecycle.closing.clone())));
+
         let status = services.cluster.status.clone();
         let started = serve(services, steps, &credentials, &lifecycle.serving, listener, &threads).await;
         if started.is_err() {
@@ -216,6 +217,7 @@ impl Server {
         }
         let running = started?;
         tasks.push(spawn_loop(stop_serving_when_removed(status, lifecycle.clone(), again)));
+
         let mut server = Server {
             address,
             replica: parts.replica.clone(),
@@ -260,7 +262,8 @@ impl Server {
 
     /// The range of pod addresses for a node on this machine. If it has none yet, a free one for this many pods.
     pub fn pod_range(&self, pods: u32) -> String {
-        let (state, own) = (self.replica.snapshot(), self.peers.own());
+        let state = self.replica.snapshot();
+        let own = self.peers.own();
         pod_range::beside_server(&state, &own.name, own.member, &ranges::of(&state), pods).to_string()
     }
 
@@ -310,10 +313,12 @@ impl Server {
             .await;
         shutdown::transfer_leadership(&replica).await;
         shutdown::drain_requests(&lifecycle).await;
+
         lifecycle.closing.cancel();
         for task in tasks {
             let _ = task.await;
         }
+
         let mut serving = running.task;
         if tokio::time::timeout(CONNECTION_CLOSE_TIMEOUT, &mut serving)
             .await
@@ -321,6 +326,7 @@ impl Server {
         {
             serving.abort();
         }
+
         // Shutting down the replica ends the loops that wait for changes. Decisions in progress are lost and made again by
         // the next leader, since policies decide on the state.
         tokio::join!(stop_policies(&policies), replica.shutdown());
@@ -371,7 +377,8 @@ async fn create_first_objects(
     // A restored server is the only one, so it always comes here.
     let taken_over = revocation::take_over_at_start(replica, &config.data).await;
     taken_over.map_err(StartError::Bootstrap)?;
-    let (authority, state) = (tokens.key_of_authority().ok(), replica.snapshot());
+    let authority = tokens.key_of_authority().ok();
+    let state = replica.snapshot();
     let replaced = revocation::token_keys::replace_revoked(keys, authority, &state).await;
     replaced.map_err(StartError::Bootstrap)?;
 
@@ -385,7 +392,7 @@ fn connect_peers(
     config: &ServerConfig,
     cluster: String,
     advertised: String,
-    credentials: Arc<Credentials>,
+    credentials: &Arc<Credentials>,
     replica: &ReplicaHandle,
     threads: &TransportThreads,
 ) -> Arc<Peers> {
@@ -405,78 +412,9 @@ fn connect_peers(
             .collect();
     }
     let _links_run_there = threads.peers.enter();
-    let peers = Peers::new(own, credentials, AddressBook::new(known));
+    let peers = Peers::new(own, credentials.clone(), AddressBook::new(known));
     peers.serve(replica.clone());
     peers
-}
-
-/// Starts the tasks that run until the server closes.
-fn spawn_background_tasks(parts: &Parts<'_>) -> Vec<JoinHandle<()>> {
-    let (config, engine, own) = (parts.config, &parts.engine, parts.peers.own().member);
-    let (replica, closing) = (|| parts.replica.clone(), || parts.lifecycle.closing.clone());
-    let (liveness, peers) = (|| parts.liveness.clone(), || parts.peers.clone());
-    let settings = membership::status::of_settings(&parts.kube_api, config.runs_agent, &config.protections);
-    let reporting = membership::status::keep_updated(replica(), peers(), config.build.clone(), settings, closing());
-    let tokens = parts.authenticator.accounts.clone();
-    let mut tasks = vec![
-        spawn_loop(liveness().mark_silent_nodes(replica(), peers(), closing())),
-        spawn_loop(liveness().forward_heartbeats(replica(), peers(), closing())),
-        spawn_loop(reporting),
-        spawn_loop(parts.keys.clone().keep(peers(), closing())),
-        spawn_loop(parts.encryption.clone().keep(closing())),
-        spawn_loop(membership::availability::run(replica(), closing())),
-        spawn_loop(repair::record_members(replica(), own, config.data.clone(), closing())),
-        spawn_loop(migrations::object_defaults::run(replica(), closing())),
-        spawn_loop(builtins::keep(
-            replica(),
-            config.builtin_plugins.clone(),
-            config.build.clone(),
-            engine.clone(),
-            parts.events.of("plugins"),
-            closing(),
-        )),
-        spawn_loop(builtins::components::store_later(
-            replica(),
-            engine.precompiled(),
-            closing(),
-        )),
-        spawn_loop(roles::keep(replica(), closing())),
-        spawn_loop(revocation::token_keys::keep(
-            parts.keys.clone(),
-            tokens.key_of_authority().ok(),
-            replica(),
-            closing(),
-        )),
-        spawn_loop(tokens.clone().follow_signer(closing())),
-        spawn_loop(kept_objects::keep(tokens, replica(), closing())),
-        spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),
-        spawn_loop(crate::pod_metrics::run(
-            parts.nodes.clone(),
-            aggregation::AdapterClient(parts.admission.webhooks.clone()),
-            parts.controllers.samples.clone(),
-            closing(),
-        )),
-    ];
-    if config.kube_api.is_some() {
-        tasks.push(spawn_loop(identity_lease::keep(
-            replica(),
-            config.name.clone(),
-            closing(),
-        )));
-    }
-    for leader_loop in [
-        sampan_custom::cleanup::LOOP,
-        aggregation::LOOP,
-        flow_control::LOOP,
-        system_objects::LOOP,
-        kube_dns::LOOP,
-        quota_status::LOOP,
-        owned_hosts::LOOP,
-        sampan_admission::type_checking::LOOP,
-    ] {
-        tasks.push(spawn_loop(leader_loop.run(replica(), closing())));
-    }
-    tasks
 }
 
 /// Starts the plugins, and returns them with the interface that controllers call.
@@ -490,6 +428,17 @@ fn start_policies(
     let controllers = Arc::new(ControllerApi::new(config.event_ttl, config.pod_gc, declared));
     let policies = Policies::start(replica, engine, declared, events, controllers.clone());
     (controllers, policies)
+}
+
+fn authenticator(
+    config: &ServerConfig,
+    replica: &ReplicaHandle,
+    authority: &Arc<Authority>,
+    keys: &Arc<SharedKeys>,
+) -> Authenticator {
+    let issuer = config.issuer.clone();
+    let oidc = config.authentication.clone();
+    Authenticator::new(replica.clone(), authority.clone(), keys.clone(), issuer, oidc)
 }
 
 fn admission(

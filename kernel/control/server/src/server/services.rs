@@ -105,52 +105,17 @@ impl Parts<'_> {
             further,
             objects: Arc::new(self.objects(resources.clone())),
             cluster: self.cluster(),
-            runtime: Runtime {
-                replica: self.replica.clone(),
-                nodes: self.nodes.clone(),
-                admission: self.admission.clone(),
-                closing: self.lifecycle.closing.clone(),
-            },
+            runtime: self.runtime(),
             extensions: Extensions {
                 replica: self.replica.clone(),
                 webhooks: self.admission.webhooks.clone(),
                 resources,
                 serving: self.lifecycle.serving.clone(),
             },
-            membership: Membership {
-                cluster_name: self.config.cluster_name.clone(),
-                replica: self.replica.clone(),
-                peers: self.peers.clone(),
-                authority: self.authority.clone(),
-                precompiled: self.engine.precompiled(),
-                keys: self.keys.clone(),
-                nodes: self.nodes.clone(),
-                join_turns: Semaphore::new(join::MAX_CONCURRENT),
-                deciding_join: Default::default(),
-            },
-            certificates: Certificates {
-                cluster_name: self.config.cluster_name.clone(),
-                replica: self.replica.clone(),
-                peers: self.peers.clone(),
-                nodes: self.nodes.clone(),
-                authority: self.authority.clone(),
-                keys: self.keys.clone(),
-                own: self.certificate.clone(),
-            },
-            peers: PeersService {
-                peers: self.peers.clone(),
-                replica: self.replica.clone(),
-                liveness: self.liveness.clone(),
-                closing: self.lifecycle.closing.clone(),
-            },
-            nodes: Nodes {
-                replica: self.replica.clone(),
-                peers: self.peers.clone(),
-                liveness: self.liveness.clone(),
-                admission: self.admission.clone(),
-                events: self.events.clone(),
-                serving: self.lifecycle.serving.clone(),
-            },
+            membership: self.membership(),
+            certificates: self.certificates(),
+            peers: self.peer_service(),
+            nodes: self.node_service(),
             tunnels: TunnelsService {
                 tunnels: self.nodes.tunnels.clone(),
                 serving: self.lifecycle.serving.clone(),
@@ -169,10 +134,13 @@ impl Parts<'_> {
 
     /// Starts the loops that work with the state of a service. They run until the server closes.
     pub fn spawn_service_loops(&self, services: &Services, steps: &Authentication) -> Vec<JoinHandle<()>> {
-        let (replica, closing) = (|| self.replica.clone(), || self.lifecycle.closing.clone());
-        let (generation, data) = (self.authority.generation.clone(), self.config.data.clone());
+        let replica = || self.replica.clone();
+        let closing = || self.lifecycle.closing.clone();
+        let generation = self.authority.generation.clone();
+        let data = self.config.data.clone();
         let snapshots = services.cluster.status.snapshots.clone();
         let audit = steps.audit.as_ref().map(|log| log.status.clone());
+
         let mut tasks = vec![
             spawn_loop(audit.unwrap_or_default().report(replica(), closing())),
             spawn_loop(revocation::enforce(
@@ -233,6 +201,61 @@ impl Parts<'_> {
         }
     }
 
+    fn runtime(&self) -> Runtime {
+        Runtime {
+            replica: self.replica.clone(),
+            nodes: self.nodes.clone(),
+            admission: self.admission.clone(),
+            closing: self.lifecycle.closing.clone(),
+        }
+    }
+
+    fn membership(&self) -> Membership {
+        Membership {
+            cluster_name: self.config.cluster_name.clone(),
+            replica: self.replica.clone(),
+            peers: self.peers.clone(),
+            authority: self.authority.clone(),
+            precompiled: self.engine.precompiled(),
+            keys: self.keys.clone(),
+            nodes: self.nodes.clone(),
+            join_turns: Semaphore::new(join::MAX_CONCURRENT),
+            deciding_join: Default::default(),
+        }
+    }
+
+    fn certificates(&self) -> Certificates {
+        Certificates {
+            cluster_name: self.config.cluster_name.clone(),
+            replica: self.replica.clone(),
+            peers: self.peers.clone(),
+            nodes: self.nodes.clone(),
+            authority: self.authority.clone(),
+            keys: self.keys.clone(),
+            own: self.certificate.clone(),
+        }
+    }
+
+    fn peer_service(&self) -> PeersService {
+        PeersService {
+            peers: self.peers.clone(),
+            replica: self.replica.clone(),
+            liveness: self.liveness.clone(),
+            closing: self.lifecycle.closing.clone(),
+        }
+    }
+
+    fn node_service(&self) -> Nodes {
+        Nodes {
+            replica: self.replica.clone(),
+            peers: self.peers.clone(),
+            liveness: self.liveness.clone(),
+            admission: self.admission.clone(),
+            events: self.events.clone(),
+            serving: self.lifecycle.serving.clone(),
+        }
+    }
+
     fn rotation(&self) -> Follower {
         Follower {
             replica: self.replica.clone(),
@@ -264,7 +287,8 @@ impl Parts<'_> {
     }
 
     fn cluster(&self) -> Cluster {
-        let (files, cluster_name) = (self.authority.files(), &self.config.cluster_name);
+        let files = self.authority.files();
+        let cluster_name = &self.config.cluster_name;
         let snapshots = |schedule| Snapshots::new(schedule, files.clone(), cluster_name, self.peers.own());
         Cluster {
             replica: self.replica.clone(),

@@ -5,6 +5,7 @@ use sampan_api::{
     Object, Selection,
     plugin::{self, PluginSpec},
     pod_model::conditions::is_true,
+    views::PluginStatus,
 };
 use sampan_metrics::{
     Exposition, Labels,
@@ -20,7 +21,9 @@ const PLUGIN_CONDITIONS: [&str; 4] = [plugin::ROLLED_BACK, "Throttled", "Objects
 impl ServerStatus {
     /// Returns all series of a server in Prometheus' text format. Blocks: it reads files, and counts all objects.
     pub(super) fn metrics(&self) -> String {
-        let (status, state) = (self.replica.status(), self.replica.snapshot());
+        let status = self.replica.status();
+        let state = self.replica.snapshot();
+
         let mut exposition = Exposition::default();
         sampan_metrics::process::add(&mut exposition);
         add_raft(&mut exposition, self, &status);
@@ -30,6 +33,7 @@ impl ServerStatus {
         crate::backup::schedule::add_metrics(&mut exposition, self.snapshots.as_deref());
         sampan_objects::flow_control::add_limits(&mut exposition, &state);
         aggregation::add_availability(&mut exposition, &state);
+
         for (key, node) in state.list(&Selection::of("nodes")) {
             exposition.add(
                 "sampan_node_ready",
@@ -76,6 +80,7 @@ fn add_raft(exposition: &mut Exposition, server: &ServerStatus, status: &Replica
         "Servers that do not vote",
         status.learners.len() as u64,
     );
+
     if leads {
         let is_serving = |voter: &&u64| **voter == status.member || status.serving.contains(voter);
         gauge(
@@ -146,12 +151,11 @@ fn add_objects(exposition: &mut Exposition, state: &Snapshot) {
         }
     }
     for (resource, count) in counts {
-        let (help, resource) = ("Stored objects of a resource", resource.as_str());
+        let help = "Stored objects of a resource";
+        let resource = resource.as_str();
         let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
-        let (whole, split) = (
-            labels(&[("resource", resource)]),
-            labels(&[("group", group), ("resource", plural)]),
-        );
+        let whole = labels(&[("resource", resource)]);
+        let split = labels(&[("group", group), ("resource", plural)]);
         // Kubernetes has both, and dashboards use either.
         exposition.add("apiserver_storage_objects", help, whole, Gauge(count));
         exposition.add("apiserver_resource_objects", help, split, Gauge(count));
@@ -179,7 +183,9 @@ fn add_certificates(exposition: &mut Exposition, server: &ServerStatus) {
 /// Adds what the Plugin object says, which is the same on all servers.
 fn add_plugin_status(exposition: &mut Exposition, name: &str, object: &Object) {
     let spec = object.field::<PluginSpec>("spec").unwrap_or_default().effective();
-    let (status, mode) = (object.field_value("status"), format!("{:?}", spec.mode));
+    let status = object.field_value("status");
+    let mode = format!("{:?}", spec.mode);
+
     let info = labels(&[
         ("plugin", name),
         ("world", spec.world.as_str()),
@@ -197,7 +203,7 @@ fn add_plugin_status(exposition: &mut Exposition, name: &str, object: &Object) {
         "sampan_plugin_failed",
         "1 if the plugin's phase is Failed",
         labels(&[("plugin", name)]),
-        Gauge(u64::from(status["phase"] == "Failed")),
+        Gauge(u64::from(PluginStatus::new(&status).phase() == "Failed")),
     );
     for condition in PLUGIN_CONDITIONS {
         exposition.add(

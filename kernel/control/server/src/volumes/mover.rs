@@ -15,9 +15,9 @@ use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write,
-    json::FieldValue,
     rpc::{self, volume_moves_client::VolumeMovesClient},
     storage::{self, MOVE_TO, NODE_LABEL, SECOND_COPY},
+    views::{ObjectMeta, PersistentVolume, PersistentVolumeSpec, PersistentVolumeStatus, VolumeDataStatus},
 };
 use sampan_replica::leads;
 use sampan_state::Snapshot;
@@ -56,7 +56,10 @@ async fn lead(service: &Volumes) -> Result<Infallible, ApiError> {
     let mut changes = service
         .replica
         .watch_only(service.replica.snapshot().revision(), vec![storage::VOLUMES.to_owned()])?;
-    let (mut tasks, mut running, volumes) = (JoinSet::new(), HashSet::new(), Selection::of(storage::VOLUMES));
+    let mut tasks = JoinSet::new();
+    let mut running = HashSet::new();
+    let volumes = Selection::of(storage::VOLUMES);
+
     loop {
         for (key, volume) in service.replica.snapshot().list(&volumes) {
             if has_work(&volume) && running.insert(key.clone()) {
@@ -124,7 +127,7 @@ impl Step<'_> {
                     self.discard(node).await?;
                 }
                 let mut patch = self.with_second_copy(None);
-                patch["metadata"]["annotations"][MOVE_TO] = target.into();
+                patch[PersistentVolume::METADATA][ObjectMeta::ANNOTATIONS][MOVE_TO] = target.into();
                 let message = self.message();
                 self.commit(message.starts_with(FAILED).then_some(message), patch).await
             }
@@ -151,6 +154,7 @@ impl Step<'_> {
             copied = self.copy(target) => copied?,
             () = self.changed() => return Ok(()),
         }
+
         let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [target]}]});
         let patch = json!({
             "metadata": {"labels": {NODE_LABEL: target}, "annotations": {MOVE_TO: null, SECOND_COPY: self.source()}},
@@ -168,10 +172,9 @@ impl Step<'_> {
     }
 
     async fn copy(&self, target: &str) -> Result<(), ApiError> {
-        let (source, target) = (
-            self.service.nodes.node_named(self.source())?,
-            self.service.nodes.node_named(target)?,
-        );
+        let source = self.service.nodes.node_named(self.source())?;
+        let target = self.service.nodes.node_named(target)?;
+
         let (chunk, chunks) = self.send().await?;
         let first = rpc::ReceiveVolumeRequest {
             volume: Some(self.revision()),
@@ -186,6 +189,7 @@ impl Step<'_> {
                 chunk: Some(chunk),
             })
         });
+
         let received = VolumeMovesClient::new(target.channel.clone())
             .receive(stream::iter([first]).chain(rest))
             .await;
@@ -204,7 +208,9 @@ impl Step<'_> {
             _ if name == self.source() => return Ok(()),
             node => node?,
         };
-        if self.volume.field_value("status")["data"]["error"].is_string() {
+
+        let status = self.volume.field_value("status");
+        if PersistentVolumeStatus::new(&status).data().has(VolumeDataStatus::ERROR) {
             let message = "the copy may be the only one, and waits until the volume's own node reports no error";
             return Err(ApiError::new(Reason::Conflict, message));
         }
@@ -278,7 +284,9 @@ impl Step<'_> {
     }
 
     fn message(&self) -> String {
-        self.volume.field_value("status")["message"].text().to_owned()
+        PersistentVolumeStatus::new(&self.volume.field_value("status"))
+            .message()
+            .to_owned()
     }
 
     fn revision(&self) -> rpc::VolumeRevision {
@@ -295,18 +303,20 @@ fn obstacle(volume: &Object, target: &str, state: &Snapshot) -> Result<Option<St
     if !is_ready(&*state.require(&key)?) {
         return Ok(Some(format!("the move waits until the node {target} is ready")));
     }
+
     let is_unfinished_copy = |copy: &Object| {
         copy.metadata.annotations.get(storage::SOURCE) == Some(&volume.metadata.name)
             && copy.metadata.deletion_timestamp.is_none()
-            && copy.field_value("status")["data"].is_null()
+            && !PersistentVolumeStatus::new(&copy.field_value("status")).data().is_set()
     };
     for copies in [storage::VOLUMES, storage::SNAPSHOTS].map(Selection::of) {
         if let Some((key, _)) = state.list(&copies).find(|(_, copy)| is_unfinished_copy(copy)) {
             return Ok(Some(format!("the move waits until the copy {} is finished", key.name)));
         }
     }
+
     let spec = volume.field_value("spec");
-    let [namespace, name] = ["namespace", "name"].map(|field| spec["claimRef"][field].text());
-    let names = users(&Key::new(storage::CLAIMS, namespace, name), state);
+    let claim = PersistentVolumeSpec::new(&spec).claim_ref();
+    let names = users(&Key::new(storage::CLAIMS, claim.namespace(), claim.name()), state);
     Ok((!names.is_empty()).then(|| format!("{}: {}", storage::MOVE_WAITS_FOR_PODS, names.join(", "))))
 }

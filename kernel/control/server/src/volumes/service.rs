@@ -2,9 +2,10 @@
 use crate::node_clients::{Node, NodeClients, is_ready};
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
-    ApiError, Key, Operation, Selection, Write,
+    ApiError, Key, Object, Operation, Selection, Write,
     rpc::{self, volumes_client::VolumesClient},
     storage::{self, PodClaim, Topology},
+    views::{PersistentVolumeClaimSpec, PersistentVolumeStatus},
 };
 use sampan_auth::{authentication::caller, authorization};
 use sampan_objects::{ResponseStream, RpcResult};
@@ -30,12 +31,14 @@ impl rpc::volumes_server::Volumes for Volumes {
     async fn measure(&self, request: Request<rpc::MeasureVolumesRequest>) -> RpcResult<rpc::MeasureVolumesResponse> {
         authorization::check_admin(&caller(&request)?, "measure volumes")?;
         let with_volumes: BTreeSet<String> = {
-            let (state, volumes) = (self.replica.snapshot(), Selection::of(storage::VOLUMES));
+            let state = self.replica.snapshot();
+            let volumes = Selection::of(storage::VOLUMES);
             state
                 .list(&volumes)
                 .filter_map(|(_, volume)| volume.metadata.labels.get(storage::NODE_LABEL).cloned())
                 .collect()
         };
+
         // Any node may have data whose volume is gone, as after a restore.
         let nodes = self.nodes.each_node("")?.into_iter();
         let asked = nodes.map(|(name, node)| async move {
@@ -46,6 +49,7 @@ impl rpc::volumes_server::Volumes for Volumes {
             };
             (name, measured.await)
         });
+
         let mut response = rpc::MeasureVolumesResponse::default();
         for (node, measured) in join_all(asked).await {
             match measured {
@@ -120,61 +124,65 @@ impl Volumes {
         if named.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut named.namespace);
         }
+
         // The client may have seen the binding or a move at another server.
         self.replica.barrier().await?;
-        let (state, key) = (
-            self.replica.snapshot(),
-            Key::new(storage::CLAIMS, &named.namespace, &named.name),
-        );
-        let spec = state.require(&key)?.field_value("spec");
-        let volume = spec["volumeName"]
-            .as_str()
-            .and_then(|name| state.get(&Key::new(storage::VOLUMES, "", name)));
-        let unbound = || {
-            ApiError::bad_request(format!(
-                "the claim {0} has no volume: see `sampan describe pvc {0}`",
-                named.name
-            ))
-        };
-        let volume = volume.ok_or_else(unbound)?;
-        // A remote volume for one node can only be mounted where it is attached.
-        let status = volume.field_value("status");
-        let attached = status["attachments"]["nodes"]
-            .as_object()
-            .into_iter()
-            .flat_map(serde_json::Map::keys)
-            .find(|name| {
-                state
-                    .get(&Key::new("nodes", "", name))
-                    .is_some_and(|node| is_ready(&node))
-            });
-        let chosen = Some(&named.node)
-            .filter(|name| !name.is_empty())
-            .or(attached)
-            .or(volume.metadata.labels.get(storage::NODE_LABEL));
-        let (topology, nodes) = (Topology::of_volume(&volume), Selection::of("nodes"));
-        let reaching: Vec<_> = state
-            .list(&nodes)
-            .filter(|(key, node)| topology.contains(node) && chosen.is_none_or(|name| *key.name == **name))
-            .take(2)
-            .collect();
-        match (reaching.first(), reaching.get(1)) {
-            (Some((_, node)), None) => {
-                let name = &node.metadata.name;
-                if !authorization::needs_data(name, &volume, &state) {
-                    let patch = serde_json::json!({"metadata": {"annotations": {authorization::OPENED_ON: name}}});
-                    let write = Write::new(volume.key()?, Operation::Merge(patch));
-                    self.replica.commit_one(write.into()).await?;
-                }
-                self.nodes.node(node)
-            }
-            (Some(_), Some(_)) => Err(ApiError::bad_request(
-                "several nodes can reach the volume: choose one with --node",
-            )),
-            (None, _) => Err(ApiError::bad_request(
-                "no such node can reach the volume: see `sampan get pv -o wide`",
-            )),
+        let state = self.replica.snapshot();
+        let volume = volume_of(named, &state)?;
+        let node = only_node(&volume, &named.node, &state)?;
+
+        let name = &node.metadata.name;
+        if !authorization::needs_data(name, &volume, &state) {
+            let patch = serde_json::json!({"metadata": {"annotations": {authorization::OPENED_ON: name}}});
+            let write = Write::new(volume.key()?, Operation::Merge(patch));
+            self.replica.commit_one(write.into()).await?;
         }
+        self.nodes.node(&node)
+    }
+}
+
+/// Returns the volume that a claim is bound to.
+fn volume_of(claim: &rpc::VolumeClaim, state: &Snapshot) -> Result<Arc<Object>, ApiError> {
+    let key = Key::new(storage::CLAIMS, &claim.namespace, &claim.name);
+    let spec = state.require(&key)?.field_value("spec");
+    let name = PersistentVolumeClaimSpec::new(&spec).volume_name();
+
+    state.get(&Key::new(storage::VOLUMES, "", name)).ok_or_else(|| {
+        let name = &claim.name;
+        ApiError::bad_request(format!(
+            "the claim {name} has no volume: see `sampan describe pvc {name}`"
+        ))
+    })
+}
+
+/// Returns the one node that can reach a volume. `wanted` is the user's choice, or empty.
+fn only_node(volume: &Object, wanted: &str, state: &Snapshot) -> Result<Arc<Object>, ApiError> {
+    // A remote volume for one node can only be mounted where it is attached.
+    let status = volume.field_value("status");
+    let attachments = PersistentVolumeStatus::new(&status).attachments().nodes();
+    let is_up = |name: &&str| {
+        state
+            .get(&Key::new("nodes", "", name))
+            .is_some_and(|node| is_ready(&node))
+    };
+    let attached = attachments.keys().find(is_up);
+
+    let own = volume.metadata.labels.get(storage::NODE_LABEL).map(String::as_str);
+    let chosen = Some(wanted).filter(|name| !name.is_empty()).or(attached).or(own);
+
+    let topology = Topology::of_volume(volume);
+    let nodes = Selection::of("nodes");
+    let mut reaching = state
+        .list(&nodes)
+        .filter(|(key, node)| topology.contains(node) && chosen.is_none_or(|name| *key.name == *name));
+    match (reaching.next(), reaching.next()) {
+        (Some((_, node)), None) => Ok(node),
+        (Some(_), Some(_)) => Err(ApiError::bad_request(
+            "several nodes can reach the volume: choose one with --node",
+        )),
+        (None, _) => Err(ApiError::bad_request(
+            "no such node can reach the volume: see `sampan get pv -o wide`",
+        )),
     }
 }
 

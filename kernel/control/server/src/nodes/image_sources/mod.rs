@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Reason,
     rpc::{self, image_sources_client::ImageSourcesClient},
+    views::{Container, EphemeralContainer, PodSpec},
 };
 use sampan_auth::{authentication::caller, pki::Identity};
 use sampan_objects::RpcResult;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_state::Snapshot;
-use serde_json::Value;
 use std::sync::Arc;
 use tonic::{Request, Response};
 use tracker::Tracker;
@@ -63,7 +63,7 @@ impl ImageSources {
     }
 
     async fn find_here(&self, request: &rpc::FindImageRequest) -> Result<rpc::FindImageResponse, ApiError> {
-        let (node, image) = (&request.node, &request.image);
+        let rpc::FindImageRequest { node, image, .. } = request;
         let state = self.check(node, image).await?;
         let earlier = |manifest: &str| self.tracker.lock().add(image, manifest, node);
         if !request.manifest.is_empty() {
@@ -73,6 +73,7 @@ impl ImageSources {
                 loaded: None,
             });
         }
+
         let Some((loaded, holders)) = loaded::find(&request.loaded_name, &state) else {
             return Ok(rpc::FindImageResponse::default());
         };
@@ -126,13 +127,21 @@ fn calling_node(who: &Identity) -> Result<&str, ApiError> {
 
 fn names_image(pod: &Object, image: &str) -> bool {
     let spec = pod.field_value("spec");
-    let items = |list: &str| spec[list].as_array().into_iter().flatten();
-    let containers = ["containers", "initContainers", "ephemeralContainers"]
-        .into_iter()
-        .flat_map(items);
-    let of_volumes = items("volumes").map(|volume| &volume["image"]["reference"]);
-    let mut images = containers.map(|container| &container["image"]).chain(of_volumes);
-    images.any(|named: &Value| named == image)
+    let spec = PodSpec::new(&spec);
+
+    let containers = spec
+        .containers()
+        .iter()
+        .chain(spec.init_containers())
+        .map(Container::image);
+    let ephemeral = spec.ephemeral_containers().iter().map(EphemeralContainer::image);
+    let of_volumes = spec.volumes().iter().map(|volume| volume.image().reference());
+    // The other volumes read as an empty name.
+    !image.is_empty()
+        && containers
+            .chain(ephemeral)
+            .chain(of_volumes)
+            .any(|named| named == image)
 }
 
 /// Returns those of the nodes that are ready, with their addresses.

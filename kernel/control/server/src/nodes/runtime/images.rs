@@ -41,7 +41,8 @@ struct Targets {
 impl Targets {
     /// Returns the node with a name, or all nodes if the name is empty.
     fn of(clients: &NodeClients, name: &str) -> Result<Self, ApiError> {
-        let (mut nodes, mut left_out) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut left_out = Vec::new();
         for (name, node) in clients.each_node(name)? {
             match node {
                 Ok(node) => nodes.push(node),
@@ -123,7 +124,9 @@ pub async fn pull(
             (node, answer)
         }
     });
-    let (mut streams, mut failed) = (SelectAll::new(), Vec::new());
+
+    let mut streams = SelectAll::new();
+    let mut failed = Vec::new();
     for (node, answer) in join_all(calls).await {
         match answer {
             Ok(answer) => streams.push(progress(node, answer.into_inner())),
@@ -133,6 +136,7 @@ pub async fn pull(
     if streams.is_empty() {
         return Err(targets.error(&failed));
     }
+
     let response = targets.respond(());
     let updates: ResponseStream<rpc::ImageProgress> =
         Box::pin(stream::unfold(Some((targets, streams, failed)), |state| async move {
@@ -169,7 +173,9 @@ pub async fn load(
     let Some(first) = chunks.message().await? else {
         return Err(ApiError::bad_request("no image was sent").into());
     };
-    let (targets, is_for_all) = (Targets::of(clients, &first.node)?, first.node.is_empty());
+    let targets = Targets::of(clients, &first.node)?;
+    let is_for_all = first.node.is_empty();
+
     let mut ways = Vec::with_capacity(targets.nodes.len());
     let calls = targets.nodes.iter().cloned().map(|mut node| {
         let (way, receiver) = mpsc::channel(CHANNEL_CAPACITY);
@@ -182,28 +188,13 @@ pub async fn load(
         }
     });
     let loading = join_all(calls.collect::<Vec<_>>());
-    let passing = async move {
-        let mut chunk = Some(first);
-        while let Some(next) = chunk {
-            for (name, way) in &ways {
-                // A node that accepts no more has answered already; its result is awaited below.
-                let _ = way
-                    .send(rpc::LoadImageRequest {
-                        node: name.clone(),
-                        ..next.clone()
-                    })
-                    .await;
-            }
-            if ways.iter().all(|(_, way)| way.is_closed()) {
-                break;
-            }
-            chunk = chunks.message().await?;
-        }
-        Ok::<(), Status>(())
-    };
+    let passing = pass_on(first, chunks, ways);
     // If the client aborts, the calls are dropped, so that no node takes the partial data for the whole image.
     let ((), answers) = tokio::try_join!(passing, async { Ok::<_, Status>(loading.await) })?;
-    let (mut images, mut vouched, mut failed) = (BTreeSet::new(), Vec::new(), Vec::new());
+
+    let mut images = BTreeSet::new();
+    let mut vouched = Vec::new();
+    let mut failed = Vec::new();
     for answer in answers {
         match answer {
             Ok((node, answer)) => {
@@ -213,6 +204,7 @@ pub async fn load(
             Err(failure) => failed.push(failure),
         }
     }
+
     // Nodes follow the record, so a load fails with it.
     let unrecorded = if is_for_all {
         let mut names = loaded::record(&clients.replica, &vouched).await?;
@@ -223,8 +215,11 @@ pub async fn load(
     if !failed.is_empty() {
         return Err(targets.error(&failed).into());
     }
-    let (images, loaded) = (images.into_iter().collect(), Vec::new());
-    let mut response = targets.respond(rpc::LoadImageResponse { images, loaded });
+
+    let mut response = targets.respond(rpc::LoadImageResponse {
+        images: images.into_iter().collect(),
+        loaded: Vec::new(),
+    });
     if let Some(name) = unrecorded {
         warn(
             &mut response,
@@ -232,6 +227,31 @@ pub async fn load(
         );
     }
     Ok(response)
+}
+
+/// Sends each chunk of an archive to all nodes. `ways` has their names and their queues, which are closed on return.
+async fn pass_on(
+    first: rpc::LoadImageRequest,
+    mut chunks: Streaming<rpc::LoadImageRequest>,
+    ways: Vec<(String, mpsc::Sender<rpc::LoadImageRequest>)>,
+) -> Result<(), Status> {
+    let mut chunk = Some(first);
+    while let Some(next) = chunk {
+        for (name, way) in &ways {
+            // A node that accepts no more has answered already.
+            let _ = way
+                .send(rpc::LoadImageRequest {
+                    node: name.clone(),
+                    ..next.clone()
+                })
+                .await;
+        }
+        if ways.iter().all(|(_, way)| way.is_closed()) {
+            break;
+        }
+        chunk = chunks.message().await?;
+    }
+    Ok(())
 }
 
 /// Removes an image. It need not be on every node.
@@ -251,8 +271,11 @@ pub async fn remove(
             (node.name.clone(), answer.map_err(|status| node.explain(status)))
         }
     });
-    let (mut total, mut found) = (rpc::RemoveImageResponse::default(), false);
-    let (mut missing, mut failed) = (None, Vec::new());
+
+    let mut total = rpc::RemoveImageResponse::default();
+    let mut found = false;
+    let mut missing = None;
+    let mut failed = Vec::new();
     for (name, answer) in join_all(calls).await {
         match answer {
             Ok(answer) => {
@@ -264,6 +287,7 @@ pub async fn remove(
             Err(error) => failed.push((name, error)),
         }
     }
+
     if request.node.is_empty() && failed.is_empty() {
         for image in BTreeSet::from_iter(total.removed.iter().chain([&request.image])) {
             loaded::forget(&clients.replica, image).await?;

@@ -3,7 +3,10 @@ use super::Runtime;
 use crate::node_clients::Node;
 use http::Method;
 use rand::seq::IteratorRandom;
-use sampan_api::{ApiError, Key, Object, json::FieldValue, rpc};
+use sampan_api::{
+    ApiError, Key, Object, rpc,
+    views::{Container, PodSpec, ServiceSpec},
+};
 use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
@@ -11,7 +14,6 @@ use sampan_auth::{
 use sampan_kinds::service::endpoints;
 use sampan_objects::request_span;
 use sampan_state::Snapshot;
-use serde_json::Value;
 
 /// The port of a pod that declares none.
 const HTTP_PORT: u32 = 80;
@@ -38,15 +40,15 @@ pub async fn resolve(
             )));
         }
     };
-    let (key, state) = (
-        Key::new(&target.resource, namespace, &target.name),
-        service.replica.snapshot(),
-    );
+    let key = Key::new(&target.resource, namespace, &target.name);
     request_span::record_object(&key);
+
+    let state = service.replica.snapshot();
     for verb in verbs(method) {
         authorization::check_subresource(who, *verb, &key, "proxy", &state)?;
     }
     service.admission.allow_proxy(who, &key).await?;
+
     let object = state.require(&key)?;
     let no_port = |advice: &str| ApiError::bad_request(format!("{key} has no port \"{}\": {advice}", target.port));
     (first.pod, first.port) = match target.resource.as_str() {
@@ -85,33 +87,24 @@ fn verbs(method: Option<&Method>) -> &'static [Verb] {
     }
 }
 
-fn number(value: &Value) -> Option<u32> {
-    value.as_u64()?.try_into().ok()
-}
-
-fn name(port: &Value) -> &str {
-    port["name"].text()
-}
-
 /// Without a number or a name, the port is the first that a container declares.
 fn pod_port(pod: &Object, wanted: &str) -> Option<u32> {
+    if let Ok(number) = wanted.parse() {
+        return Some(number);
+    }
+
     let spec = pod.field_value("spec");
-    let mut ports = spec["containers"]
-        .items()
-        .iter()
-        .flat_map(|container| container["ports"].items());
-    match wanted {
-        "" => ports
-            .next()
-            .map_or(Some(HTTP_PORT), |port| number(&port["containerPort"])),
-        _ => (wanted.parse().ok()).or_else(|| number(&ports.find(|port| name(port) == wanted)?["containerPort"])),
+    let mut ports = PodSpec::new(&spec).containers().iter().flat_map(Container::ports);
+    match ports.find(|port| wanted.is_empty() || port.name() == wanted) {
+        Some(port) => port.container_port().try_into().ok(),
+        None => wanted.is_empty().then_some(HTTP_PORT),
     }
 }
 
 /// Returns a ready pod of a Service at random, and its port. Endpoints that are not pods of the Service's namespace are never
 /// chosen: they would let a writer of EndpointSlices reach any address from a node.
 fn endpoint(state: &Snapshot, service: &Object, wanted: &str) -> Option<(String, u32)> {
-    let has_one_port = service.field_value("spec")["ports"].items().len() == 1;
+    let has_one_port = ServiceSpec::new(&service.field_value("spec")).ports().len() == 1;
     let is_wanted =
         |name: &str, number: u16| name == wanted || wanted.parse() == Ok(number) || (wanted.is_empty() && has_one_port);
     let ready = endpoints::ready(state, service, is_wanted)?.into_iter();

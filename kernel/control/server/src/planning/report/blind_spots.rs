@@ -2,11 +2,10 @@
 use super::finding::named;
 use crate::planning::{budget::HORIZON, simulation::Simulation};
 use sampan_api::{
-    Key, Selection, definition,
-    json::FieldValue,
-    kinds,
+    Key, Selection, definition, kinds,
     plugin::{self, PluginSpec},
     rpc,
+    views::HorizontalPodAutoscalerSpec,
 };
 use sampan_state::{ADMISSION_GROUP, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,10 +24,10 @@ pub fn all(
     }
     for namespace in workloads.keys().map(|key| &*key.namespace).collect::<BTreeSet<&str>>() {
         for (key, autoscaler) in state.list(&Selection::within(AUTOSCALERS, namespace)) {
-            let target = autoscaler.field_value("spec")["scaleTargetRef"].take();
-            let kind = kinds::of_manifest(target["apiVersion"].text(), target["kind"].text());
-            if kind.is_ok_and(|kind| workloads.contains_key(&Key::new(kind.resource, namespace, target["name"].text())))
-            {
+            let spec = autoscaler.field_value("spec");
+            let target = HorizontalPodAutoscalerSpec::new(&spec).scale_target_ref();
+            let kind = kinds::of_manifest(target.api_version(), target.kind());
+            if kind.is_ok_and(|kind| workloads.contains_key(&Key::new(kind.resource, namespace, target.name()))) {
                 found.insert(
                     format!("the {}, which may set another number of replicas", named(&key)),
                     key,
@@ -36,6 +35,7 @@ pub fn all(
             }
         }
     }
+
     let mut all: Vec<_> = found.into_iter().map(|(text, key)| (Some(key), text)).collect();
     for (finalizer, holder) in &run.nodes.removed_finalizers {
         let text = format!("the program behind the finalizer {finalizer}, which is taken to remove it");
@@ -45,6 +45,7 @@ pub fn all(
         let race = "races with the work that waits in the cluster already, for free quota or room on nodes";
         all.push((None, race.to_owned()));
     }
+
     let always = format!(
         "image pulls, the checks of nodes, probes, crashes and the ends of Jobs; operators and CSI drivers in pods; plugins on nodes; future \
          metrics; timers beyond {} minutes",
@@ -59,6 +60,7 @@ fn of_object(key: &Key, run: &Simulation<'_>, state: &Snapshot) -> Option<String
     if kinds::of_resource(resource).is_none() && !run.server.policies.watches(resource) {
         return Some(format!("the operator of {resource}"));
     }
+
     let is_real = run.trace.base.get(key).is_some();
     let what = match (resource, state.get(key).is_some()) {
         ("services", false) => "the clients and the Ingresses of",
@@ -71,6 +73,7 @@ fn of_object(key: &Key, run: &Simulation<'_>, state: &Snapshot) -> Option<String
     if !what.is_empty() && run.trace.written.contains(key) {
         return Some(format!("{what} the {}", named(key)));
     }
+
     let object = state.get(key)?;
     if resource.ends_with(ADMISSION_GROUP) && resource.contains("webhook") {
         return Some(format!("the new or changed webhooks of {}", key.name));

@@ -1,5 +1,8 @@
 //! One effect of a change, with the objects that a caller must be allowed to get to see it.
-use sampan_api::{Key, Object, kinds, rpc, storage};
+use sampan_api::{
+    Key, Object, kinds, rpc, storage,
+    views::{ObjectReference, PersistentVolumeSpec},
+};
 
 pub struct Finding {
     pub key: Key,
@@ -87,10 +90,8 @@ pub fn count_pods(count: usize) -> String {
 
 /// Returns the claim that a volume is bound to.
 pub fn claim_of(volume: &Object) -> Option<Key> {
-    let claim = volume.field_value("spec")["claimRef"].take();
-    Some(Key::new(
-        storage::CLAIMS,
-        claim["namespace"].as_str()?,
-        claim["name"].as_str()?,
-    ))
+    let spec = volume.field_value("spec");
+    let claim = PersistentVolumeSpec::new(&spec).claim_ref();
+    let is_named = claim.has(ObjectReference::NAMESPACE) && claim.has(ObjectReference::NAME);
+    is_named.then(|| Key::new(storage::CLAIMS, claim.namespace(), claim.name()))
 }

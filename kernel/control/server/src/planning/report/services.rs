@@ -1,7 +1,11 @@
 //! The Services that lose all endpoints, for good or for a while.
 use super::finding::Finding;
 use crate::planning::trace::{Level, SLICES, Trace, ready_endpoints};
-use sampan_api::{Key, Object, Selection, json::FieldValue, pod_model::well_known::SERVICE_NAME};
+use sampan_api::{
+    Key, Object, Selection,
+    pod_model::well_known::SERVICE_NAME,
+    views::{EndpointSlice, IntOrString, ServicePort, ServiceSpec},
+};
 use sampan_state::Snapshot;
 use std::collections::{BTreeSet, HashMap};
 
@@ -21,13 +25,14 @@ pub fn effects(trace: &Trace, state: &Snapshot) -> Vec<Finding> {
             }
         }
     }
+
     let effect = |key: &Key| {
         let service = state
             .get(key)
             .filter(|service| service.metadata.deletion_timestamp.is_none())?;
         let Level { now, least } = trace.endpoints.get(key).copied().unwrap_or_default();
         let before = before.get(key).copied().unwrap_or(0);
-        let selects = service.field_value("spec")["selector"].entries().next().is_some();
+        let selects = !ServiceSpec::new(&service.field_value("spec")).selector().is_empty();
         match (before, before + least, before + now) {
             (1.., _, ..=0) => Some(Finding::harm(key, "NoEndpoints", "no endpoints")),
             (1.., ..=0, _) => Some(Finding::harm(key, "NoEndpoints", "no endpoints for a while")),
@@ -55,28 +60,26 @@ pub fn effects(trace: &Trace, state: &Snapshot) -> Vec<Finding> {
 /// Returns the number of a port that no slice of a Service has.
 fn unserved_port(key: &Key, service: &Object, state: &Snapshot) -> Option<i64> {
     let spec = service.field_value("spec");
-    let mut named = spec["ports"]
-        .items()
+    let has_named_target = |port: &ServicePort<'_>| matches!(port.target_port(), Some(IntOrString::String(_)));
+    let mut named = ServiceSpec::new(&spec)
+        .ports()
         .iter()
-        .filter(|port| port["targetPort"].is_string())
+        .filter(has_named_target)
         .peekable();
     named.peek()?;
+
     let mut served = BTreeSet::new();
     for (_, slice) in state.list(&Selection::within(SLICES, &key.namespace)) {
-        if slice
-            .metadata
-            .labels
-            .get(SERVICE_NAME)
-            .is_some_and(|name| **name == *key.name)
-        {
+        let owner = slice.metadata.labels.get(SERVICE_NAME);
+        if owner.is_some_and(|name| **name == *key.name) {
+            let ports = slice.field_value(EndpointSlice::PORTS.name);
             served.extend(
-                slice
-                    .field_value("ports")
-                    .items()
+                EndpointSlice::PORTS
+                    .read(&ports)
                     .iter()
-                    .map(|port| port["name"].text().to_owned()),
+                    .map(|port| port.name().to_owned()),
             );
         }
     }
-    Some(named.find(|port| !served.contains(port["name"].text()))?["port"].number())
+    Some(named.find(|port| !served.contains(port.name()))?.port())
 }

@@ -4,12 +4,16 @@ use super::{
     finding::{Finding, claim_of, named},
 };
 use crate::planning::simulation::Simulation;
-use sampan_api::{Key, Object, Selection, json::FieldValue, storage};
+use sampan_api::{
+    Key, Object, Selection, storage,
+    views::{PersistentVolumeSpec, PersistentVolumeStatus},
+};
 use sampan_state::Snapshot;
 use std::collections::BTreeSet;
 
 pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) -> Vec<Finding> {
-    let (real, mut effects) = (&run.trace.base, Vec::new());
+    let real = &run.trace.base;
+    let mut effects = Vec::new();
     let is_lost = |node: &String| run.steps.lost_nodes.contains(node) || deleted.contains(&Key::new("nodes", "", node));
     for resource in [storage::VOLUMES, storage::SNAPSHOTS] {
         for (key, before) in real.list(&Selection::of(resource)) {
@@ -28,6 +32,7 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
                 } else {
                     continue;
                 };
+
             let mut finding = Finding::harm(&key, kind, what);
             // The user of a namespace knows the volume by its claim.
             let words = if kind == "DataDeleted" {
@@ -44,8 +49,9 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
 }
 
 fn is_bound_to(volume: &Object, claim: &Key, state: &Snapshot) -> bool {
-    let uid = volume.field_value("spec")["claimRef"]["uid"].take();
-    state.get(claim).is_some_and(|claim| claim.metadata.uid == uid.text())
+    let spec = volume.field_value("spec");
+    let uid = PersistentVolumeSpec::new(&spec).claim_ref().uid();
+    state.get(claim).is_some_and(|claim| claim.metadata.uid == uid)
 }
 
 /// Returns the words for the end of the data of a volume or snapshot, given its versions before and after the change.
@@ -57,17 +63,22 @@ fn erasure(
     state: &Snapshot,
 ) -> Option<&'static str> {
     let spec = last.field_value("spec");
+    let csi = PersistentVolumeSpec::new(&spec).csi();
     let is_discarded = |object: &Object| object.metadata.annotations.contains_key(storage::DELETE_DATA);
-    let is_released = |object: &Object| object.field_value("status")["phase"] == "Released";
-    let is_reclaimed = |object: &Object| object.field_value("spec")["persistentVolumeReclaimPolicy"] == "Delete";
+    let is_released =
+        |object: &Object| PersistentVolumeStatus::new(&object.field_value("status")).phase() == "Released";
+    let is_reclaimed = |object: &Object| {
+        PersistentVolumeSpec::new(&object.field_value("spec")).persistent_volume_reclaim_policy() == "Delete"
+    };
     let is_own = last.metadata.labels.contains_key(storage::NODE_LABEL);
     let has_provisioner = last
         .metadata
         .annotations
         .contains_key("pv.kubernetes.io/provisioned-by")
-        || spec["csi"].is_object();
+        || csi.is_set();
+
     if is_discarded(last) && !is_discarded(before) {
-        let is_archived = spec["csi"]["volumeAttributes"]["onDelete"] == "archive";
+        let is_archived = csi.volume_attributes().get("onDelete") == Some("archive");
         Some(if is_archived {
             "DATA ARCHIVED on its node"
         } else {

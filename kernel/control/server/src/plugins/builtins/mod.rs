@@ -8,6 +8,7 @@ use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
     plugin::{self, BuiltinPlugin, Mode, PluginSpec, PluginStatus},
     time::Timestamp,
+    views,
 };
 use sampan_plugin_host::{BUILTIN, DefaultPlugin, EventRecorder};
 use sampan_replica::{ReplicaHandle, leads, peers};
@@ -93,7 +94,9 @@ fn outdated(
 /// Returns the stored configuration of a plugin; null if it has none.
 fn config_of(state: &Snapshot, builtin: &BuiltinPlugin) -> Value {
     let stored = state.get(&Key::new(plugin::RESOURCE, "", builtin.name));
-    stored.map_or(Value::Null, |stored| stored.field_value("spec")["config"].clone())
+    stored.map_or(Value::Null, |stored| {
+        views::PluginSpec::new(&stored.field_value("spec")).config().clone()
+    })
 }
 
 /// While this member leads, updates the built-in plugins as soon as all members run this build at its level.
@@ -151,8 +154,11 @@ async fn renew(
         return Ok(());
     }
     upload(replica, builtins, &digests).await?;
+
     let state = replica.snapshot();
-    let (mut plans, mut messages, mut untested) = (Vec::new(), Vec::new(), Ok(()));
+    let mut plans = Vec::new();
+    let mut messages = Vec::new();
+    let mut untested = Ok(());
     for (builtin, mut plan) in outdated(&state, builtins, &digests)? {
         match correct_configuration(&mut plan, builtin, config_of(&state, &builtin), engine).await {
             Ok(message) => {
@@ -163,6 +169,7 @@ async fn renew(
             Err(error) => untested = Err(error),
         }
     }
+
     let results = replica.commit_in(term, plans).await?;
     for (result, message) in results.iter().zip(messages) {
         if let (Ok(_), Some((key, message))) = (result, message) {
@@ -235,13 +242,15 @@ fn new_plugin(builtin: &BuiltinPlugin, digest: &str, mode: Mode) -> Result<Objec
         grants: builtin.grants.iter().map(ToString::to_string).collect(),
         ..PluginSpec::default()
     };
+
     let mut status = json!(status(builtin));
     // A built-in plugin starts compiled, so a new cluster needs no further write for each of them.
     if mode == Mode::Active {
         let now = Timestamp::from_millis(sampan_replica::clock::now_millis());
-        status["conditions"] = json!([sampan_plugin_host::modes::active_condition(true, now)]);
-        status["observedGeneration"] = json!(1);
+        status[views::PluginStatus::CONDITIONS] = json!([sampan_plugin_host::modes::active_condition(true, now)]);
+        status[views::PluginStatus::OBSERVED_GENERATION] = json!(1);
     }
+
     let mut object = new_object(plugin::RESOURCE, builtin.name)?
         .with_field("spec", &spec)
         .with_field("status", &status);
@@ -263,7 +272,7 @@ fn newer(key: &Key, stored: &Object, builtin: &BuiltinPlugin, digest: &str) -> O
     let write = Write::new(key.clone(), Operation::Merge(patch)).expecting(stored.metadata.resource_version);
     let mut status = json!(status(builtin));
     // Clears the message of an earlier upgrade or failure.
-    status["message"] = Value::Null;
+    status[views::PluginStatus::MESSAGE] = Value::Null;
     let status = Write::new(key.clone(), Operation::MergeStatus(json!({ "status": status })));
     Some(Plan {
         writes: vec![write, status],

@@ -8,6 +8,7 @@ use sampan_api::{
     plan::Deletion,
     plugin::{self, Mode, PluginSpec, PluginStatus},
     rpc::{Activation, ActivationRequest, NodeActivation},
+    views,
 };
 use sampan_plugin_host::{
     load_failures::{self, LoadFailure},
@@ -61,7 +62,8 @@ pub async fn run(plugins: Arc<Plugins>, closing: CancellationToken) {
 
 /// Returns true if a task goes on. A changed annotation starts it anew, so that a user can ask for an attempt now.
 fn is_same_request(started: &Object, now: &Object) -> bool {
-    let (started, now) = (&started.metadata, &now.metadata);
+    let started = &started.metadata;
+    let now = &now.metadata;
     (&started.uid, started.generation, &started.annotations) == (&now.uid, now.generation, &now.annotations)
 }
 
@@ -73,13 +75,15 @@ fn needs_load_test(object: &Object, spec: &PluginSpec) -> bool {
 /// Returns the write that gives a plugin's status a message, unless it has that one.
 fn message_write(key: &Key, plugin: &Object, message: &str) -> Option<Write> {
     let patch = Operation::MergeStatus(json!({"status": {"message": message}}));
-    (plugin.field_value("status")["message"] != message).then(|| Write::new(key.clone(), patch))
+    (views::PluginStatus::new(&plugin.field_value("status")).message() != message)
+        .then(|| Write::new(key.clone(), patch))
 }
 
 impl Plugins {
     /// Returns the tasks that a state needs. The others of `running` end.
     fn update_tasks(self: &Arc<Self>, state: &Snapshot, mut running: Tasks) -> Tasks {
-        let (mut tasks, selection) = (Tasks::new(), Selection::of(plugin::RESOURCE));
+        let mut tasks = Tasks::new();
+        let selection = Selection::of(plugin::RESOURCE);
         for (key, object) in state.list(&selection) {
             if is_orphaned_version(state, &object) {
                 let task = spawn_loop(
@@ -147,7 +151,9 @@ impl Plugins {
         };
 
         for attempts in 0.. {
-            let (engine, bytes, spec) = (self.engine.clone(), bytes.clone(), spec.clone());
+            let engine = self.engine.clone();
+            let bytes = bytes.clone();
+            let spec = spec.clone();
             let load = move || {
                 engine
                     .load(spec.world, &bytes, &spec.config, engine.limits(spec.world))
@@ -211,8 +217,10 @@ impl Plugins {
                 return;
             }
         };
+
         let pulled = object.field::<PluginStatus>("status").unwrap_or_default().image_digest;
-        let (image, holds) = (&spec.image, current != pulled);
+        let image = &spec.image;
+        let holds = current != pulled;
         let (reason, message) = if holds {
             let advice = format!("to follow it, set spec.image to {image}@{current}");
             (
@@ -228,6 +236,7 @@ impl Plugins {
             reason,
             message,
         };
+
         let writes = |now: &Object| {
             let is_news = holds || !conditions::find(now, TAG_MOVED).is_null();
             Some(vec![condition.write(key, now).filter(|_| is_news)?])

@@ -3,13 +3,14 @@
 use super::{
     Plugins, grants, tables,
     transitions::{ready_status, slot_writes},
+    upload::{Sent, gather, spec_of},
 };
 use crate::{RegistryCredentials, new_object};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Reason, Write, is_name,
-    plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
-    rpc,
+    ApiError, Key, Object, Operation, Plan, Reason, Write,
+    plugin::{self, Mode, PluginSpec, PluginStatus, World},
+    rpc, views,
 };
 use sampan_kinds::plugin::wrong_write_grant;
 use sampan_objects::plugins::invalid;
@@ -18,60 +19,13 @@ use sampan_sandbox::LoadError;
 use sampan_state::features;
 use sampan_worlds::adapters::AdaptError;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use tonic::Streaming;
-
-pub(super) const MAX_BYTES: usize = 64 << 20;
-
-/// An upload: the header and all bytes.
-struct Sent {
-    header: rpc::PluginHeader,
-    bytes: Bytes,
-    digest: String,
-    /// Digest of the manifest, if the bytes were pulled.
-    image_digest: String,
-}
 
 /// A tested plugin: its spec and its status.
 struct CheckedPlugin {
     spec: PluginSpec,
     status: PluginStatus,
-}
-
-async fn gather(mut chunks: Streaming<rpc::PluginChunk>) -> Result<Sent, ApiError> {
-    let mut header = None;
-    let mut bytes = BytesMut::new();
-    while let Some(chunk) = chunks.message().await.map_err(ApiError::from)? {
-        match (chunk.header, &header) {
-            (Some(first), None) => header = Some(first),
-            (None, Some(_)) => {}
-            (None, None) => {
-                return Err(ApiError::bad_request(
-                    "the first chunk of a plugin must carry its header",
-                ));
-            }
-            (Some(_), Some(_)) => {
-                return Err(ApiError::bad_request(
-                    "only the first chunk of a plugin carries a header",
-                ));
-            }
-        }
-        if bytes.len() + chunk.data.len() > MAX_BYTES {
-            return Err(ApiError::new(
-                Reason::TooLarge,
-                format!("the plugin has more than {} MiB, which is the limit", MAX_BYTES >> 20),
-            ));
-        }
-        bytes.extend_from_slice(&chunk.data);
-    }
-    let header = header.ok_or_else(|| ApiError::bad_request("no plugin was sent"))?;
-    let bytes = bytes.freeze();
-    let digest = sampan_state::digest_of(&bytes);
-    Ok(Sent {
-        header,
-        bytes,
-        digest,
-        image_digest: String::new(),
-    })
 }
 
 /// Returns the field that an error belongs to.
@@ -80,70 +34,6 @@ fn field_of(error: &LoadError) -> &'static str {
         LoadError::Configuration { .. } => "spec.config",
         _ => "spec",
     }
-}
-
-/// Returns the requested spec, and the world if the header names it; otherwise the component determines it.
-fn spec_of(sent: &Sent) -> Result<(PluginSpec, Option<World>), ApiError> {
-    let rpc::PluginHeader {
-        name,
-        config,
-        world,
-        slot,
-        grants,
-        digest,
-        ..
-    } = &sent.header;
-    if !is_name(name) {
-        return Err(invalid(
-            name,
-            "name",
-            "expected lower-case letters, digits, '-' and '.', starting and ending with a letter or digit",
-        ));
-    }
-    let bare = |digest: &str| digest.trim_start_matches("sha256:").to_ascii_lowercase();
-    if !digest.is_empty() && bare(digest) != bare(&sent.digest) {
-        return Err(invalid(
-            name,
-            "digest",
-            format!("the bytes have the digest {}, and {digest} was expected", sent.digest),
-        ));
-    }
-    // The world is not known yet, so the mount grants of drivers are checked later.
-    let mut of_controllers = grants.iter().filter(|grant| !plugin::mounts::is_grant(grant));
-    if let Some(wrong) = of_controllers.find_map(|grant| check_grant(grant).err()) {
-        return Err(invalid(name, "grants", wrong.to_string()));
-    }
-    let config: Value = match config.as_str() {
-        "" => Value::Null,
-        text => serde_json::from_str(text)
-            .map_err(|error| invalid(name, "config", format!("it is not valid JSON: {error}")))?,
-    };
-    let world = match world.as_str() {
-        "" => None,
-        text => Some(World::named(text).ok_or_else(|| {
-            invalid(
-                name,
-                "world",
-                format!(
-                    "\"{text}\" is not a world: expected {}",
-                    World::ALL.map(World::as_str).join(" or ")
-                ),
-            )
-        })?),
-    };
-    let (slot, digest) = (slot.clone(), sent.digest.clone());
-    Ok((
-        PluginSpec {
-            digest,
-            image: sent.header.image.clone(),
-            slot,
-            config,
-            grants: grants.clone(),
-            mode: Mode::Standby,
-            ..PluginSpec::default()
-        },
-        world,
-    ))
 }
 
 /// Keeps a version that was rolled back out of its slot when it is loaded again.
@@ -209,6 +99,7 @@ impl Plugins {
         let Sent { header, bytes, .. } = self.receive(chunks).await?;
         let adapted = self.adapt(bytes).await?;
         let bytes = adapted.map_err(|error| ApiError::bad_request(error.to_string()))?;
+
         let engine = self.engine.clone();
         // The load reports a config that is not JSON.
         let config: Value = serde_json::from_str(&header.config).unwrap_or_default();
@@ -221,6 +112,7 @@ impl Plugins {
             (found, slots.unwrap_or_default())
         };
         let (found, slots_of_tables) = self.aside(inspect).await?;
+
         let access = found.access_request.unwrap_or_default();
         let former = self
             .replica
@@ -231,6 +123,7 @@ impl Plugins {
         if !header.image.is_empty() {
             grants_to_confirm.extend(grants::widened(&agreed, &grants_to_confirm, &access.grants));
         }
+
         Ok(rpc::InspectResponse {
             digest: found.digest,
             world: found.world.map(|world| world.to_string()).unwrap_or_default(),
@@ -252,11 +145,13 @@ impl Plugins {
         self.check_origin(&sent)?;
         let (mut spec, world) = spec_of(&sent)?;
         let name = sent.header.name.clone();
+
         // A signature and an expected digest are those of the policy, and the spec names the component.
         let adapted = self.adapt(sent.bytes).await?;
         sent.bytes = adapted.map_err(|error| invalid(&name, "spec", error.to_string()))?;
         sent.digest = sampan_state::digest_of(&sent.bytes);
         spec.digest.clone_from(&sent.digest);
+
         let key = Key::new(plugin::RESOURCE, "", &name);
         let former = self.may_take_place(&key, &sent)?;
         let agreed = grants::of_former(former.as_deref());
@@ -271,20 +166,41 @@ impl Plugins {
         {
             tried.spec.slot = stored.slot;
         }
+
         let widened = grants::widened(&agreed, &sent.header.grants, &tried.spec.grants);
         // The operator has chosen the bytes of an upload, but a registry may change those of an image.
         if !widened.is_empty() && !sent.header.image.is_empty() {
             return Err(grants::refusal(&name, &widened));
         }
         features::require_world(&self.replica.snapshot(), tried.spec.world)?;
-        let status = PluginStatus {
-            image_digest: sent.image_digest.clone(),
-            ..tried.status.clone()
-        };
+
+        tried.status.image_digest.clone_from(&sent.image_digest);
+        let (object, before) = self.store(&key, &sent, &tried).await?;
+
+        self.events
+            .normal(&key, "PluginLoaded", &format!("loaded {}", tried.spec.digest));
+        if !widened.is_empty() {
+            let message = format!("the new version also has the grants {}", widened.join(", "));
+            self.events.warning(&key, "PluginGrantsWidened", &message);
+        }
+        if let Some(before) = before {
+            self.forget_bytes_of(&before).await;
+        }
+        Ok(rpc::Object::new(&key, &object))
+    }
+
+    /// Stores the bytes and the object of a tested plugin. Returns the object, and the one that it has replaced.
+    async fn store(
+        &self,
+        key: &Key,
+        sent: &Sent,
+        tried: &CheckedPlugin,
+    ) -> Result<(Arc<Object>, Option<Arc<Object>>), ApiError> {
         self.replica.put_blob(sent.bytes.clone()).await?;
+
         for _ in 0..super::modes::ATTEMPTS {
-            let before = self.may_take_place(&key, &sent)?;
-            match self.commit(self.plan(&key, &tried, &status, before.as_deref())?).await {
+            let before = self.may_take_place(key, sent)?;
+            match self.commit(self.plan(key, tried, before.as_deref())?).await {
                 Err(error)
                     if matches!(
                         error.reason,
@@ -295,17 +211,7 @@ impl Plugins {
                     // Stores the bytes again: if they existed before this load, they may have been removed as unused meanwhile.
                     self.replica.put_blob(sent.bytes.clone()).await?;
                     let object = objects.into_iter().next().flatten();
-                    let object = object.ok_or_else(|| ApiError::not_found(&key))?;
-                    self.events
-                        .normal(&key, "PluginLoaded", &format!("loaded {}", tried.spec.digest));
-                    if !widened.is_empty() {
-                        let message = format!("the new version also has the grants {}", widened.join(", "));
-                        self.events.warning(&key, "PluginGrantsWidened", &message);
-                    }
-                    if let Some(before) = before {
-                        self.forget_bytes_of(&before).await;
-                    }
-                    return Ok(rpc::Object::new(&key, &object));
+                    return Ok((object.ok_or_else(|| ApiError::not_found(key))?, before));
                 }
             }
         }
@@ -316,7 +222,7 @@ impl Plugins {
     }
 
     /// Returns the plugin that would be replaced, and fails if that was not requested.
-    fn may_take_place(&self, key: &Key, sent: &Sent) -> Result<Option<std::sync::Arc<Object>>, ApiError> {
+    fn may_take_place(&self, key: &Key, sent: &Sent) -> Result<Option<Arc<Object>>, ApiError> {
         let before = self.replica.snapshot().get(key);
         let Some(object) = &before else { return Ok(None) };
         let its: PluginSpec = object.field("spec")?;
@@ -339,7 +245,8 @@ impl Plugins {
         world: Option<World>,
     ) -> Result<CheckedPlugin, ApiError> {
         let engine = self.engine.clone();
-        let (config, size) = (spec.config.clone(), bytes.len());
+        let config = spec.config.clone();
+        let size = bytes.len();
         let tried = self.aside(move || {
             let world = match world {
                 Some(world) => world,
@@ -357,6 +264,7 @@ impl Plugins {
         let (world, loaded) = tried
             .await?
             .map_err(|(field, why)| invalid(name, field, format!("the component was refused: {why}")))?;
+
         spec.world = world;
         if let Some(wrong) = spec.wrong_grant() {
             return Err(invalid(name, "grants", wrong));
@@ -370,12 +278,14 @@ impl Plugins {
         if let Some(wrong) = wrong_write_grant(world, &spec.grants) {
             return Err(invalid(name, "grants", wrong));
         }
+
         if spec.slot.is_empty() {
             spec.slot = world.slot_of(name).to_owned();
         }
         if let Some(wrong) = spec.wrong_slot() {
             return Err(invalid(name, "spec.slot", wrong));
         }
+
         let status = self.aside(move || ready_status(world, &loaded, size, "")).await?;
         Ok(CheckedPlugin { spec, status })
     }
@@ -404,19 +314,15 @@ impl Plugins {
 
     /// Returns one plan with the object and its status. A replaced plugin keeps its mode, so an active one is replaced in
     /// place, and its version before becomes the last good plugin.
-    fn plan(
-        &self,
-        key: &Key,
-        tried: &CheckedPlugin,
-        status: &PluginStatus,
-        before: Option<&Object>,
-    ) -> Result<Plan, ApiError> {
+    fn plan(&self, key: &Key, tried: &CheckedPlugin, before: Option<&Object>) -> Result<Plan, ApiError> {
+        let status = &tried.status;
         let Some(before) = before else {
             let object = new_object(plugin::RESOURCE, &key.name)?
                 .with_field("spec", &tried.spec)
                 .with_field("status", status);
             return Ok(Write::new(key.clone(), Operation::Create(object)).into());
         };
+
         let mut next = before.clone();
         next.metadata.annotations.remove(sampan_plugin_host::BUILTIN);
         let stored: PluginSpec = before.field("spec")?;
@@ -433,6 +339,7 @@ impl Plugins {
         keep_rollback(&stored, &mut spec);
         next.set_field("spec", &spec);
         next.set_field("status", &self.replaced_status(before, status, &spec, spec != stored));
+
         let in_slot = slot_writes(&self.replica.snapshot(), key, Some(before), &next, self.now())?;
         let write = |operation| Write::new(key.clone(), operation);
         let mut writes = vec![
@@ -455,13 +362,17 @@ impl Plugins {
         let mut next = json!(status);
         let known = before.field_value("status");
         if !changed || spec.rolled_back {
-            for field in ["conditions", "observedGeneration", "refusedBindings"] {
+            for field in [
+                views::PluginStatus::CONDITIONS.name,
+                views::PluginStatus::OBSERVED_GENERATION.name,
+                views::PluginStatus::REFUSED_BINDINGS.name,
+            ] {
                 if let Some(value) = known.get(field) {
                     next[field] = value.clone();
                 }
             }
         } else if spec.mode == Mode::Active && !spec.world.runs_on_nodes() {
-            next["conditions"] = json!([active_condition(false, self.now())]);
+            next[views::PluginStatus::CONDITIONS] = json!([active_condition(false, self.now())]);
         }
         next
     }

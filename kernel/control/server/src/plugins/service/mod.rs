@@ -13,6 +13,7 @@ mod pull;
 mod recording;
 mod tables;
 mod transitions;
+mod upload;
 mod writes;
 
 pub use leader_tasks::run as follow_plugins;
@@ -24,6 +25,7 @@ use crate::{PluginSource, node_clients::NodeClients};
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection, plugin,
     rpc::{self, plugins_client::PluginsClient},
+    views::{Event, PluginStatus, PodSpec},
 };
 use sampan_auth::{authentication::caller, authorization};
 use sampan_custom::Converters;
@@ -99,7 +101,7 @@ impl Plugins {
             figures.synced_revision = state.revision();
         }
         figures.history = history(&state, &object);
-        let refused = object.field_value("status")["refusedBindings"].as_u64();
+        let refused = PluginStatus::new(&object.field_value("status")).refused_bindings();
         figures.history.extend(refused.map(|count| {
             format!("bindings refused for reasons that the plugin had been told, since it was activated: {count}")
         }));
@@ -110,7 +112,7 @@ impl Plugins {
         let key = Key::new("pods", &request.namespace, &request.name);
         let pod = self.replica.snapshot().get(&key);
         let spec = pod.ok_or_else(|| ApiError::not_found(&key))?.field_value("spec");
-        let scheduler = spec["schedulerName"].as_str().unwrap_or_default();
+        let scheduler = spec[PodSpec::SCHEDULER_NAME].as_str().unwrap_or_default();
         self.policies.explain(scheduler, key, request.most).await
     }
 
@@ -142,17 +144,26 @@ fn found(state: &Snapshot, name: &str) -> Result<(Key, Arc<Object>), ApiError> {
 fn history(state: &Snapshot, object: &Object) -> Vec<String> {
     let selection = Selection::within("events", sampan_api::DEFAULT_NAMESPACE);
     let text = |event: &Object, field: &str| event.field_value(field).as_str().unwrap_or_default().to_owned();
-    let about = |event: &Object| event.field_value("involvedObject")["uid"] == *object.metadata.uid;
+    let about = |event: &Object| {
+        let involved = event.field_value(Event::INVOLVED_OBJECT.name);
+        Event::INVOLVED_OBJECT.read(&involved).uid() == object.metadata.uid
+    };
+
     let events = state.list(&selection).filter(|(_, event)| about(event));
     let mut lines: Vec<(String, String)> = events
         .map(|(_, event)| {
             (
-                text(&event, "lastTimestamp"),
-                format!("{}: {}", text(&event, "reason"), text(&event, "message")),
+                text(&event, Event::LAST_TIMESTAMP.name),
+                format!(
+                    "{}: {}",
+                    text(&event, Event::REASON.name),
+                    text(&event, Event::MESSAGE.name)
+                ),
             )
         })
         .collect();
     lines.sort();
+
     let skipped = lines.len().saturating_sub(HISTORY);
     lines
         .into_iter()

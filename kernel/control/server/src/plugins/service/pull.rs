@@ -1,9 +1,9 @@
 //! Pulls the component of a Plugin object's image, tests it, and stores it with its digest.
 use super::{
     Plugins, grants,
-    load::MAX_BYTES,
     modes::ATTEMPTS,
     transitions::{ready_status, slot_writes, status_write},
+    upload::MAX_BYTES,
 };
 use crate::{PluginSource, PullError, PulledComponent, RegistryCredentials};
 use base64::{Engine as _, engine::general_purpose::STANDARD};

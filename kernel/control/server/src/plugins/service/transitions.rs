@@ -7,6 +7,7 @@ use sampan_api::{
     ApiError, Key, Object, Operation, OwnerReference, Write, is_name,
     plugin::{self, HOLDS_PODS, Mode, PluginSpec, PluginStatus, World},
     time::Timestamp,
+    views,
 };
 use sampan_objects::plugins::invalid;
 use sampan_plugin_host::{
@@ -38,7 +39,13 @@ pub fn ready_status(world: World, loaded: &Loaded, size: usize, image_digest: &s
 pub fn status_write(key: &Key, status: &PluginStatus) -> Write {
     let mut patch = json!(status);
     // A merge patch removes only the fields that it names.
-    for field in ["message", "imageDigest", "watches", "conditions", "observedGeneration"] {
+    for field in [
+        views::PluginStatus::MESSAGE.name,
+        views::PluginStatus::IMAGE_DIGEST.name,
+        views::PluginStatus::WATCHES.name,
+        views::PluginStatus::CONDITIONS.name,
+        views::PluginStatus::OBSERVED_GENERATION.name,
+    ] {
         if patch.get(field).is_none() {
             patch[field] = Value::Null;
         }
@@ -62,19 +69,15 @@ pub fn slot_writes(
     if before == wanted {
         return Ok(Vec::new());
     }
-    let mut object = next.clone();
-    object.metadata.resource_version = stored.map_or(0, |stored| stored.metadata.resource_version);
-    let this = SlotPlugin {
-        key: key.clone(),
-        object: Arc::new(object),
-        spec: wanted.clone().effective(),
-    };
+
+    let this = in_slot(key, stored, next, &wanted);
     // This reads all plugins, and most changes concern no other.
     let others = LazyCell::new(|| {
         let mut others = SlotPlugin::all(state, wanted.world, &wanted.slot);
         others.retain(|other| other.key != *key);
         others
     });
+
     let stays_in_slot = (before.world, &before.slot) == (wanted.world, &wanted.slot);
     let had = before.clone().effective().mode;
     let was = if stays_in_slot { had } else { Mode::Standby };
@@ -105,17 +108,34 @@ pub fn slot_writes(
         }
         Mode::Active | Mode::Shadow => {}
     }
+
     if before.mode != Mode::Standby && wanted.mode == Mode::Standby {
         writes.extend(stop_version_before(&others, key));
     }
     if wanted.is_pending() {
-        let pending = PluginStatus {
-            phase: "Pending".to_owned(),
-            ..PluginStatus::default()
-        };
-        writes.push(status_write(key, &pending));
+        writes.push(pending_write(key));
     }
     Ok(writes)
+}
+
+/// Returns a plugin as its slot will have it, but at the revision that is stored.
+fn in_slot(key: &Key, stored: Option<&Object>, next: &Object, spec: &PluginSpec) -> SlotPlugin {
+    let mut object = next.clone();
+    object.metadata.resource_version = stored.map_or(0, |stored| stored.metadata.resource_version);
+    SlotPlugin {
+        key: key.clone(),
+        object: Arc::new(object),
+        spec: spec.clone().effective(),
+    }
+}
+
+/// Returns the write of the status of a plugin whose image is yet to be pulled.
+fn pending_write(key: &Key) -> Write {
+    let pending = PluginStatus {
+        phase: "Pending".to_owned(),
+        ..PluginStatus::default()
+    };
+    status_write(key, &pending)
 }
 
 /// Returns true if an object keeps the version before of the plugin with this name.

@@ -49,6 +49,7 @@ impl PluginWriter {
             let checked = source.check_name(&spec.image);
             checked.map_err(|error| invalid(&key.name, "spec.image", error.to_string()))?;
         }
+
         let before: PluginSpec = stored.and_then(|stored| stored.field("spec").ok()).unwrap_or_default();
         let mut writes = Vec::new();
         if (&before.digest, &before.config, before.world) != (&spec.digest, &spec.config, spec.world) {
@@ -66,6 +67,7 @@ impl PluginWriter {
                 _ => {}
             }
         }
+
         // No further write can name an object whose name is generated when its plan is applied.
         if key.name.is_empty() {
             return check_planned(key, next, &self.replica.snapshot()).map(|()| Vec::new());
@@ -80,11 +82,14 @@ impl PluginWriter {
         let Some(bytes) = self.replica.snapshot().blob(&spec.digest) else {
             return Ok(None);
         };
-        let (engine, size, world) = (self.engine.clone(), bytes.len(), spec.world);
+
+        let engine = self.engine.clone();
+        let world = spec.world;
         let work = move || {
             let loaded = engine.load(world, &bytes, &spec.config, engine.limits(world))?;
-            Ok(ready_status(world, &loaded, size, ""))
+            Ok(ready_status(world, &loaded, bytes.len(), ""))
         };
+
         let tried = tokio::task::spawn_blocking(work).await;
         let tried = tried.map_err(|error| ApiError::internal(format!("{key} could not be tested: {error}")))?;
         tried.map(Some).map_err(|error| refusal(&key.name, &error))

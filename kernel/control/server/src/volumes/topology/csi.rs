@@ -4,6 +4,10 @@ use sampan_api::{
     json::FieldValue,
     plugin,
     storage::{self, PodClaim},
+    views::{
+        CSIDriverSpec, CSINodeSpec, CSIStorageCapacity, PersistentVolumeClaimSpec, PersistentVolumeSpec, PluginSpec,
+        StorageClass, VolumeAttachmentSpec,
+    },
 };
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -19,61 +23,73 @@ type Handles = BTreeSet<(String, String)>;
 
 /// Returns whether the provisioner of a class is not the slot of a storage plugin.
 pub fn is_external(class: &Object, state: &Snapshot) -> bool {
-    let (provisioner, plugins) = (class.field_value("provisioner"), Selection::of(plugin::RESOURCE));
-    let serves = |spec: Value| spec["world"] == "storage" && spec["slot"] == provisioner;
+    let provisioner = class.field_value(StorageClass::PROVISIONER.name);
+    let plugins = Selection::of(plugin::RESOURCE);
+    let serves = |spec: Value| PluginSpec::new(&spec).world() == "storage" && spec[PluginSpec::SLOT] == provisioner;
     provisioner != storage::NO_PROVISIONER && !state.list(&plugins).any(|(_, one)| serves(one.field_value("spec")))
 }
 
 /// Returns selectors of the nodes on which a class has room for a volume; `None` if its driver reports no capacity.
 pub fn nodes_with_room(class: &Object, bytes: u64, state: &Snapshot) -> Option<Vec<LabelSelector>> {
-    if !has_flag(class.field_value("provisioner").text(), "storageCapacity", state) {
+    let driver = driver_spec(class.field_value(StorageClass::PROVISIONER.name).text(), state);
+    if !CSIDriverSpec::new(&driver).storage_capacity() {
         return None;
     }
+
     let nodes = |(_, report): (Key, std::sync::Arc<Object>)| {
-        let report = report.to_value();
-        let most = report.get("maximumVolumeSize").unwrap_or(&report["capacity"]);
-        if report["storageClassName"] != class.metadata.name || storage::bytes(&json!({"storage": most}))? < bytes {
+        let json = report.to_value();
+        let report = CSIStorageCapacity::new(&json);
+        let most = json
+            .get(CSIStorageCapacity::MAXIMUM_VOLUME_SIZE.name)
+            .unwrap_or(report.capacity());
+        if report.storage_class_name() != class.metadata.name || storage::bytes(&json!({"storage": most}))? < bytes {
             return None;
         }
-        LabelSelector::from_json(&serde_json::from_value(report.get("nodeTopology")?.clone()).ok()?).ok()
+        let topology = json.get(CSIStorageCapacity::NODE_TOPOLOGY.name)?;
+        LabelSelector::from_json(&serde_json::from_value(topology.clone()).ok()?).ok()
     };
     Some(state.list(&Selection::of(CAPACITIES)).filter_map(nodes).collect())
 }
 
-fn has_flag(driver: &str, flag: &str, state: &Snapshot) -> bool {
-    let driver = state.get(&Key::new(storage::CSI_DRIVERS, "", driver));
-    driver.is_some_and(|driver| driver.field_value("spec")[flag] == true)
+/// Returns the spec of a CSIDriver; null if there is none.
+fn driver_spec(name: &str, state: &Snapshot) -> Value {
+    let driver = state.get(&Key::new(storage::CSI_DRIVERS, "", name));
+    driver.map(|driver| driver.field_value("spec")).unwrap_or_default()
 }
 
 /// Returns the driver and the handle of a CSI driver's volume.
-fn handle_of_volume(name: &Value, state: &Snapshot) -> Option<(String, String)> {
-    let volume = state.get(&Key::new(storage::VOLUMES, "", name.as_str()?))?;
+fn handle_of_volume(name: &str, state: &Snapshot) -> Option<(String, String)> {
+    let volume = state.get(&Key::new(storage::VOLUMES, "", name))?;
     if volume.metadata.labels.contains_key(storage::NODE_LABEL) {
         return None;
     }
     let spec = volume.field_value("spec");
-    let text = |field: &str| spec["csi"][field].as_str().map(str::to_owned);
-    text("driver").zip(text("volumeHandle"))
+    let csi = PersistentVolumeSpec::new(&spec).csi();
+    csi.is_set()
+        .then(|| (csi.driver().to_owned(), csi.volume_handle().to_owned()))
 }
 
 fn handle_of_claim(claim: &Key, state: &Snapshot) -> Option<(String, String)> {
     let claim = state.get(claim)?;
     let spec = claim.field_value("spec");
-    if !spec["volumeName"].text().is_empty() {
-        return handle_of_volume(&spec["volumeName"], state);
+    let spec = PersistentVolumeClaimSpec::new(&spec);
+    if !spec.volume_name().is_empty() {
+        return handle_of_volume(spec.volume_name(), state);
     }
-    let class = state.get(&Key::new(storage::CLASSES, "", spec["storageClassName"].as_str()?))?;
-    Some((
-        class.field_value("provisioner").text().to_owned(),
-        claim.metadata.uid.clone(),
-    ))
+
+    let class = state.get(&Key::new(storage::CLASSES, "", spec.storage_class_name()?))?;
+    let driver = class.field_value(StorageClass::PROVISIONER.name);
+    Some((driver.text().to_owned(), claim.metadata.uid.clone()))
 }
 
 /// Returns the volumes of a node: those of its pods, and those that are still attached.
 fn volumes_on(node: &str, state: &Snapshot) -> Handles {
     let attached = state.attachments_to(node).filter_map(|attachment| {
         let spec = state.get(attachment)?.field_value("spec");
-        handle_of_volume(&spec["source"]["persistentVolumeName"], state)
+        handle_of_volume(
+            VolumeAttachmentSpec::new(&spec).source().persistent_volume_name()?,
+            state,
+        )
     });
     let claimed = state.claims_on(node).filter_map(|claim| handle_of_claim(claim, state));
     claimed.chain(attached).collect()
@@ -102,16 +118,23 @@ impl VolumeLimits {
     pub fn of(pod: &Object, state: &Snapshot) -> Self {
         let claims = PodClaim::of(pod).into_iter();
         let wanted: Handles = claims.filter_map(|claim| handle_of_claim(&claim.key, state)).collect();
-        let (mut required, mut limited) = (Vec::new(), BTreeMap::<String, NodeLimits>::new());
+
+        let mut required = Vec::new();
+        let mut limited = BTreeMap::<String, NodeLimits>::new();
         for driver in BTreeSet::from_iter(wanted.iter().map(|(driver, _)| driver)) {
             let mut present = BTreeSet::new();
             for (_, node) in state.list(&Selection::of(storage::CSI_NODES)) {
-                let (name, spec) = (&node.metadata.name, node.field_value("spec"));
-                let Some(entry) = spec["drivers"].items().iter().find(|one| one["name"] == *driver) else {
+                let name = &node.metadata.name;
+                let spec = node.field_value("spec");
+                let Some(entry) = CSINodeSpec::new(&spec)
+                    .drivers()
+                    .iter()
+                    .find(|one| one.name() == driver)
+                else {
                     continue;
                 };
                 present.insert(name.clone());
-                if let Some(most) = entry["allocatable"]["count"].as_u64() {
+                if let Some(most @ 0..) = entry.allocatable().count() {
                     let limits = limited.entry(name.clone()).or_default();
                     limits.revision = node.metadata.resource_version;
                     limits
@@ -119,10 +142,11 @@ impl VolumeLimits {
                         .push((driver.clone(), usize::try_from(most).unwrap_or(usize::MAX)));
                 }
             }
-            if has_flag(driver, "preventPodSchedulingIfMissing", state) {
+            if CSIDriverSpec::new(&driver_spec(driver, state)).prevent_pod_scheduling_if_missing() == Some(true) {
                 required.push(present);
             }
         }
+
         VolumeLimits {
             state: state.clone(),
             pod_uid: pod.metadata.uid.clone(),

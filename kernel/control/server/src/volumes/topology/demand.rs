@@ -3,10 +3,14 @@ use super::csi::{self, LAST_POD, VolumeLimits};
 use sampan_api::{
     Key, LabelSelector, Object, Operation, Revision, Selection, Write,
     storage::{self, ClassRoom, PodClaim, Topology},
+    views::{
+        PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, PersistentVolumeSpec, PersistentVolumeStatus, PodSpec,
+        StorageClass,
+    },
 };
 use sampan_scheduling::PodState;
 use sampan_state::Snapshot;
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// The most nodes that the node affinity of a pod can name.
 pub const MAX_NODES: usize = 2048;
@@ -116,6 +120,7 @@ impl VolumeDemand {
         if is_anywhere && self.limits.allow_all_nodes() && !is_any_full() {
             return Ok(None);
         }
+
         let nodes: Vec<_> = match self.claims.iter().find_map(|claim| claim.nodes.as_ref()?.node.as_ref()) {
             Some(only) => state.get(&Key::new("nodes", "", only)).into_iter().collect(),
             None => state.list(&all).map(|(_, node)| node).collect(),
@@ -124,6 +129,7 @@ impl VolumeDemand {
         let fitting = nodes.iter().filter(|node| fits(node));
         let fitting = fitting.take(if is_anywhere { MAX_NODES } else { usize::MAX });
         let names: Vec<String> = fitting.map(|node| node.metadata.name.clone()).collect();
+
         if !names.is_empty() {
             Ok(Some(names))
         } else if let Some(node) = nodes.iter().find(|node| self.reserve_claims(node, &[]).is_some()) {
@@ -190,6 +196,7 @@ impl ClaimDemand {
         if !named.admits(&claim, &pod.metadata.uid) {
             return Err(ClaimError::OtherOwner);
         }
+
         let spec = claim.field_value("spec");
         let is_exclusive = storage::access_modes(&spec) == ["ReadWriteOncePod"];
         let victim = if is_exclusive {
@@ -211,33 +218,44 @@ impl ClaimDemand {
             with_room: None,
             free: Vec::new(),
         };
-        let get = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
-        if claim.field_value("status")["phase"] == "Bound" {
-            let volume = get(storage::VOLUMES, "volumeName").ok_or(ClaimError::Lost)?;
+
+        let spec = PersistentVolumeClaimSpec::new(&spec);
+        let get = |resource, name: &str| state.get(&Key::new(resource, "", name));
+        if PersistentVolumeClaimStatus::new(&claim.field_value("status")).phase() == "Bound" {
+            let volume = get(storage::VOLUMES, spec.volume_name()).ok_or(ClaimError::Lost)?;
             if let Some(target) = storage::move_target(&volume) {
                 return Err(ClaimError::Moving(target.into()));
             }
             demand.nodes = Some(Topology::of_volume(&volume));
             return Ok(demand);
         }
-        let class = get(storage::CLASSES, "storageClassName").ok_or(ClaimError::Unbound)?;
-        demand.unbound(&claim, &class, state)
+
+        let class = spec.storage_class_name().and_then(|name| get(storage::CLASSES, name));
+        let class = class.ok_or(ClaimError::Unbound)?;
+        demand.unbound(&claim, spec, &class, state)
     }
 
     /// Completes the demand of a claim without a volume.
-    fn unbound(mut self, claim: &Object, class: &Object, state: &Snapshot) -> Result<Self, ClaimError> {
-        let spec = claim.field_value("spec");
-        let is_set = |field: &str| !spec[field].is_null() && spec[field] != "";
-        let selector = LabelSelector::of(claim).filter(|_| spec["selector"] != json!({}));
-        let provisions = class.field_value("provisioner") != storage::NO_PROVISIONER && selector.is_none();
+    fn unbound(
+        mut self,
+        claim: &Object,
+        spec: PersistentVolumeClaimSpec<'_>,
+        class: &Object,
+        state: &Snapshot,
+    ) -> Result<Self, ClaimError> {
+        let selector = LabelSelector::of(claim).filter(|_| *spec.selector().json() != json!({}));
+        let provisions =
+            class.field_value(StorageClass::PROVISIONER.name) != storage::NO_PROVISIONER && selector.is_none();
         self.is_external = provisions && csi::is_external(class, state);
-        self.is_awaited = self.is_external || storage::needs_populator(&spec["dataSourceRef"]);
+        self.is_awaited = self.is_external || storage::needs_populator(spec.data_source_ref().json());
+
         // A plugin creates a copy at once, on the node of its source.
-        let is_copy = is_set("dataSource") || is_set("dataSourceRef");
-        let is_late = class.field_value("volumeBindingMode") == "WaitForFirstConsumer";
-        if !is_late || is_set("volumeName") || (is_copy && !self.is_awaited) {
+        let is_copy = spec.data_source().is_set() || spec.data_source_ref().is_set();
+        let is_late = class.field_value(StorageClass::VOLUME_BINDING_MODE.name) == "WaitForFirstConsumer";
+        if !is_late || !spec.volume_name().is_empty() || (is_copy && !self.is_awaited) {
             return Err(ClaimError::Unbound);
         }
+
         if let Some(node) = claim.metadata.annotations.get(storage::SELECTED_NODE) {
             self.nodes = Some(Topology::of_node(node));
             return if self.is_awaited {
@@ -246,13 +264,14 @@ impl ClaimDemand {
                 Ok(self)
             };
         }
+
         self.selects_node = true;
         self.nodes = provisions.then(|| Topology::of_class(class));
-        let bytes = storage::bytes(&spec["resources"]["requests"]).filter(|_| provisions);
+        let bytes = storage::bytes(spec.resources().requests().json()).filter(|_| provisions);
         self.needs_room = bytes.map(|bytes| (class.metadata.name.clone(), bytes));
         self.with_room = bytes.and_then(|bytes| csi::nodes_with_room(class, bytes, state));
         if !is_copy {
-            self.free = free_volumes(&self.key, &spec, selector.as_ref(), state).ok_or(ClaimError::Unbound)?;
+            self.free = free_volumes(&self.key, spec, selector.as_ref(), state).ok_or(ClaimError::Unbound)?;
         }
         Ok(self)
     }
@@ -289,10 +308,12 @@ impl ClaimDemand {
 
 /// Returns the other pod that uses a claim. It is an error if this one cannot preempt it, or a nominated pod comes first.
 fn victim(claim: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Key>, ClaimError> {
-    let priority = |pod: &Object| pod.field_value("spec")["priority"].as_i64().unwrap_or_default();
+    let priority = |pod: &Object| PodSpec::new(&pod.field_value("spec")).priority().unwrap_or_default();
+    let may_preempt = || PodSpec::new(&pod.field_value("spec")).preemption_policy() != Some("Never");
     let rank = |pod: &Object| (priority(pod), PodState::of(pod).nominated.is_some());
     let is_other = |other: &Object| other.metadata.uid != pod.metadata.uid && !PodState::of(other).finished;
     let is_claimant = |other: &Object| PodClaim::of(other).iter().any(|named| named.key == *claim) && is_other(other);
+
     let pods = Selection::within("pods", &claim.namespace);
     let mut result = Ok(None);
     for (key, other) in state.list(&pods).filter(|(_, other)| is_claimant(other)) {
@@ -304,7 +325,7 @@ fn victim(claim: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Key>, Cl
             }
         } else if facts.deleting {
             return Err(ClaimError::Ending(key.name.to_string()));
-        } else if priority(&other) >= priority(pod) || pod.field_value("spec")["preemptionPolicy"] == "Never" {
+        } else if priority(&other) >= priority(pod) || !may_preempt() {
             return Err(ClaimError::InUse(key.name.to_string()));
         } else {
             return Ok(Some(key));
@@ -317,47 +338,51 @@ fn victim(claim: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Key>, Cl
 /// the controller binds without a pod.
 fn free_volumes(
     claim: &Key,
-    wanted: &Value,
+    wanted: PersistentVolumeClaimSpec<'_>,
     selector: Option<&LabelSelector>,
     state: &Snapshot,
 ) -> Option<Vec<(Key, Revision, Topology)>> {
-    let (request, modes) = (
-        storage::bytes(&wanted["resources"]["requests"]),
-        storage::access_modes(wanted),
-    );
+    let request = storage::bytes(wanted.resources().requests().json());
     let mut found = Vec::new();
     for (key, volume) in state.list(&Selection::of(storage::VOLUMES)) {
         // Most volumes are bound, and their spec is not parsed.
-        let is_bound = volume.field_value("status")["phase"] == "Bound";
+        let is_bound = PersistentVolumeStatus::new(&volume.field_value("status")).phase() == "Bound";
         if is_bound || volume.metadata.deletion_timestamp.is_some() {
             continue;
         }
+
         let spec = volume.field_value("spec");
-        let (capacity, reference) = (storage::bytes(&spec["capacity"]), &spec["claimRef"]);
+        let spec = PersistentVolumeSpec::new(&spec);
+        let capacity = storage::bytes(spec.capacity().json());
         if capacity < request {
             continue;
         }
-        if reference["name"] == *claim.name
-            && reference["namespace"] == *claim.namespace
-            && reference["uid"].as_str().is_none_or(str::is_empty)
+
+        let reference = spec.claim_ref();
+        if *reference.name() == *claim.name && *reference.namespace() == *claim.namespace && reference.uid().is_empty()
         {
             return None;
         }
-        if reference.is_null()
-            && spec["storageClassName"] == wanted["storageClassName"]
-            && spec["volumeAttributesClassName"] == wanted["volumeAttributesClassName"]
-            && (spec["volumeMode"] == "Block") == (wanted["volumeMode"] == "Block")
-            && modes.iter().all(|mode| storage::access_modes(&spec).contains(mode))
+        if !reference.is_set()
+            && is_of_wanted_kind(spec, wanted)
             && selector.is_none_or(|selector| selector.matches(&volume.metadata.labels))
         {
-            found.push((
-                capacity,
-                (key, volume.metadata.resource_version, Topology::of_volume(&volume)),
-            ));
+            let free = (key, volume.metadata.resource_version, Topology::of_volume(&volume));
+            found.push((capacity, free));
         }
     }
+
     found.sort_by_key(|(capacity, _)| *capacity);
     Some(found.into_iter().map(|(_, volume)| volume).collect())
+}
+
+/// Returns whether a volume has the classes and the modes that a claim asks for.
+fn is_of_wanted_kind(volume: PersistentVolumeSpec<'_>, wanted: PersistentVolumeClaimSpec<'_>) -> bool {
+    let modes = volume.access_modes();
+    wanted.storage_class_name() == Some(volume.storage_class_name())
+        && volume.volume_attributes_class_name() == wanted.volume_attributes_class_name()
+        && (volume.volume_mode() == "Block") == (wanted.volume_mode() == "Block")
+        && wanted.access_modes().iter().all(|mode| modes.contains(mode))
 }
 
 #[cfg(test)]

@@ -6,7 +6,10 @@ mod csi;
 mod demand;
 
 use demand::{ClaimError, MAX_NODES, VolumeDemand, VolumeError};
-use sampan_api::{Key, Object, Write, storage};
+use sampan_api::{
+    Key, Object, Write, storage,
+    views::{NodeSelectorTerm, PodSpec},
+};
 use sampan_sandbox::scheduler::MAX_LABELS;
 use sampan_scheduling::{Reservation, VolumeTopology};
 use sampan_state::{Snapshot, merge_patch};
@@ -81,21 +84,24 @@ fn allowed_nodes(pod: &Object, state: &Snapshot) -> Result<Option<Vec<String>>, 
 
 /// Returns a pod whose required node affinity allows no other nodes than these.
 fn restricted(pod: &Object, nodes: &[String]) -> Object {
-    const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     let mut spec = pod.field_value("spec");
-    let own = spec["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"].as_array();
+    let affinity = PodSpec::new(&spec).affinity().node_affinity();
+    let own = affinity
+        .required_during_scheduling_ignored_during_execution()
+        .node_selector_terms();
+
     let mut terms = Vec::new();
-    for term in own.map_or(&[Value::Null][..], Vec::as_slice) {
+    for term in own.json().as_array().map_or(&[Value::Null][..], Vec::as_slice) {
+        let term = NodeSelectorTerm::new(term);
         // An empty term matches no node.
-        for names in nodes.chunks(MAX_LABELS).filter(|_| *term != json!({})) {
-            let mut fields = term["matchFields"].as_array().cloned().unwrap_or_default();
+        for names in nodes.chunks(MAX_LABELS).filter(|_| *term.json() != json!({})) {
+            let mut fields = term.match_fields().as_slice().to_vec();
             fields.push(json!({"key": "metadata.name", "operator": "In", "values": names}));
-            terms.push(json!({"matchExpressions": term["matchExpressions"], "matchFields": fields}));
+            terms.push(json!({"matchExpressions": term.match_expressions().json(), "matchFields": fields}));
         }
     }
-    merge_patch(
-        &mut spec,
-        &json!({"affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}}),
-    );
+
+    let affinity = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
+    merge_patch(&mut spec, &json!({"affinity": {"nodeAffinity": affinity}}));
     pod.clone().with_field("spec", &spec)
 }

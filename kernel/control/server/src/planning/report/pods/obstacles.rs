@@ -5,7 +5,13 @@ use crate::planning::{
     report::finding::{Finding, count_pods},
     workloads,
 };
-use sampan_api::{Key, Object, json::FieldValue, pod_model::conditions, storage};
+use sampan_api::{
+    Key, Object,
+    json::FieldValue,
+    pod_model::conditions,
+    storage,
+    views::{PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, PodCondition, PodSpec, StorageClass},
+};
 use sampan_state::node_of;
 use std::collections::BTreeMap;
 
@@ -19,9 +25,12 @@ impl Workload<'_> {
         else {
             return Vec::new();
         };
-        let (ready, desired) = (i64::from(self.counts.ready_after), workloads::desired(&object));
+
+        let ready = i64::from(self.counts.ready_after);
+        let desired = workloads::desired(&object);
         let reached = workloads::updated(&object).map_or(ready, |_| ready.min(self.ready_and_updated(&object)));
         let stuck = desired.map_or("stuck".to_owned(), |desired| format!("stuck at {reached} of {desired}"));
+
         let mut effects = Vec::new();
         if let Some(refusal) = &self.pods.refusal {
             let what = format!("{stuck}, pods are not admitted");
@@ -31,6 +40,7 @@ impl Workload<'_> {
                     .of_pods(Vec::new()),
             );
         }
+
         let mut waiting: BTreeMap<Obstacle, (Vec<&Pod>, String)> = BTreeMap::new();
         for pod in self.pods.after.iter().filter(|(_, pod)| workloads::is_running(pod)) {
             if let Some((obstacle, why)) = self.obstacle(pod) {
@@ -52,6 +62,7 @@ impl Workload<'_> {
             let exists = |(key, pod): &&Pod| self.run.trace.real(key, pod).is_some();
             effects.push(finding.because(&why).of_pods(names(pods.into_iter().filter(exists))));
         }
+
         if effects.is_empty() && ready < desired.unwrap_or(i64::MAX).min(self.counts.ready_before.into()) {
             effects.extend(self.unexplained(stuck, desired.is_some()));
         }
@@ -80,11 +91,14 @@ impl Workload<'_> {
         if let Some(why) = start {
             return Some((Obstacle::NoStart, why.clone()));
         }
-        let (spec, status) = (pod.field_value("spec"), pod.field_value("status"));
-        if !spec["schedulingGates"].items().is_empty() {
+
+        let spec = pod.field_value("spec");
+        let status = pod.field_value("status");
+        if !PodSpec::new(&spec).scheduling_gates().is_empty() {
             return Some((Obstacle::Outside, "it has scheduling gates".to_owned()));
         }
-        match conditions::find(&status, "PodScheduled").and_then(|condition| condition["message"].as_str()) {
+        match conditions::find(&status, "PodScheduled").and_then(|condition| condition[PodCondition::MESSAGE].as_str())
+        {
             Some(message) => Some((Obstacle::NoNode, message.to_owned())),
             // The scheduler had not come to it.
             None if self.run.incomplete.is_some() => None,
@@ -94,7 +108,12 @@ impl Workload<'_> {
                     .trace
                     .messages
                     .get(&(key.clone(), "FailedScheduling".to_owned()));
-                let unknown = || format!("no plugin is active for the scheduler {}", spec["schedulerName"]);
+                let unknown = || {
+                    format!(
+                        "no plugin is active for the scheduler {}",
+                        spec[PodSpec::SCHEDULER_NAME]
+                    )
+                };
                 Some((Obstacle::NoNode, event.cloned().unwrap_or_else(unknown)))
             }
         }
@@ -103,16 +122,15 @@ impl Workload<'_> {
     /// Returns the CSI driver that has to create a volume of the pod.
     fn awaited_provisioner(&self, pod: &Object) -> Option<String> {
         storage::PodClaim::of(pod).into_iter().find_map(|claim| {
-            let claim = self
-                .state
-                .get(&claim.key)
-                .filter(|claim| claim.field_value("status")["phase"] != "Bound")?;
-            let class = Key::new(
-                storage::CLASSES,
-                "",
-                claim.field_value("spec")["storageClassName"].text(),
-            );
-            let provisioner = self.state.get(&class)?.field_value("provisioner").text().to_owned();
+            let claim = self.state.get(&claim.key)?;
+            if PersistentVolumeClaimStatus::new(&claim.field_value("status")).phase() == "Bound" {
+                return None;
+            }
+
+            let spec = claim.field_value("spec");
+            let class = PersistentVolumeClaimSpec::new(&spec).storage_class_name()?;
+            let class = self.state.get(&Key::new(storage::CLASSES, "", class))?;
+            let provisioner = class.field_value(StorageClass::PROVISIONER.name).text().to_owned();
             self.state
                 .get(&Key::new(storage::CSI_DRIVERS, "", &provisioner))
                 .map(|_| provisioner)
