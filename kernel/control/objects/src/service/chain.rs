@@ -98,7 +98,7 @@ impl Writer {
     }
 }
 
-/// Adds the defaults of a new object, and validates it. The chain calls this between its mutations and its validations.
+/// Adds the defaults of a new object, and validates it. The chain calls this before its mutations, and again on their result.
 fn check_creation(request: &Request<'_>, next: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
     (hooks::of(&request.key.resource).admit_call)(request, next, state)?;
     admission::check(request.key, None, next, state)?;

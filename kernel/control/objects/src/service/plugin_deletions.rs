@@ -21,7 +21,8 @@ pub fn keep_policies(writes: &mut Vec<Write>, state: &Snapshot) -> Result<Option
     let slot = SlotPlugin::all(state, World::Network, NETWORK_POLICY);
     let has_active = slot.iter().any(|plugin| plugin.spec.mode == Mode::Active);
     let deciding_mode = if has_active { Mode::Active } else { Mode::LastGood };
-    let (mut deciding, mut deletes_copy) = (None, false);
+    let mut deciding = None;
+    let mut deletes_copy = false;
     for write in writes.iter_mut().filter(|write| is_deletion(write)) {
         let Some(deleted) = slot.iter().find(|plugin| plugin.key == write.key) else {
             continue;

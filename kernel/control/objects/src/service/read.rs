@@ -207,7 +207,8 @@ impl Reader {
             revision,
             ..rpc::ListResponse::default()
         };
-        let (mut bytes, mut last) = (0, None);
+        let mut bytes = 0;
+        let mut last = None;
         for (key, object) in selected {
             if response.objects.len() == limit {
                 return Ok((response, last));

@@ -76,8 +76,10 @@ impl Kinds {
         after: Option<&Key>,
         limit: usize,
     ) -> Result<Objects, ApiError> {
-        let (by_labels, name) = (without_fields(selection), selection.fields.name());
-        let (mut found, mut after) = (Vec::new(), after.cloned());
+        let by_labels = without_fields(selection);
+        let name = selection.fields.name();
+        let mut found = Vec::new();
+        let mut after = after.cloned();
         while found.len() <= limit {
             let stored: Objects = listing
                 .list_after(&by_labels, after.as_ref())
@@ -98,7 +100,8 @@ impl Kinds {
         selection: &Selection,
         events: &[Arc<Event>],
     ) -> Result<Vec<Arc<Event>>, ApiError> {
-        let (mut selected, mut objects) = (Vec::new(), Vec::new());
+        let mut selected = Vec::new();
+        let mut objects = Vec::new();
         for event in events.iter().filter(|event| selection.matches_key(&event.key)) {
             selected.push(Event::clone(event));
             objects.push(event.object.clone());

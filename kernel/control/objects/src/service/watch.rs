@@ -51,7 +51,8 @@ struct ToVersion {
 
 impl Conversion for ToVersion {
     fn list<'a>(&'a self, selection: &'a Selection, state: &'a Snapshot) -> BoxFuture<'a, Result<Objects, ApiError>> {
-        let (version, listing) = (self.version.renewed(state), Listing::of(state.clone()));
+        let version = self.version.renewed(state);
+        let listing = Listing::of(state.clone());
         Box::pin(async move {
             self.kinds
                 .list_custom(&version, &listing, selection, None, usize::MAX)

@@ -139,7 +139,8 @@ impl Dispatcher {
 
     /// Runs until no watch is left.
     async fn serve(&mut self, requests: &mut mpsc::UnboundedReceiver<Request>, all: &Dispatchers) -> Option<()> {
-        let (mut periodic, mut skipped) = (every(BOOKMARK_INTERVAL), every(SKIPPED_INTERVAL));
+        let mut periodic = every(BOOKMARK_INTERVAL);
+        let mut skipped = every(SKIPPED_INTERVAL);
         loop {
             while self.groups.is_empty() {
                 let mut running = all.0.lock();
@@ -164,7 +165,8 @@ impl Dispatcher {
         match request {
             Request::Remove(member) => self.groups.remove(&member),
             Request::Add(member, reply) => {
-                let (state, selection) = (self.catch_up()?, &member.filter.selection);
+                let state = self.catch_up()?;
+                let selection = &member.filter.selection;
                 let is_indexed = !member.node.is_empty() && self.scope.name.is_empty() && self.scope.resource != "*";
                 let label = selection.labels.required_labels().next().filter(|_| is_indexed);
                 let build = || LabelIndex::of(&selection.resource, &state);
@@ -198,7 +200,8 @@ impl Dispatcher {
         };
         self.dispatch(batch);
         let state = self.replica.snapshot();
-        let (events, revision) = (state.since(self.revision).ok()?, state.revision());
+        let events = state.since(self.revision).ok()?;
+        let revision = state.revision();
         self.dispatch(Batch { events, revision });
         Some(state)
     }

@@ -111,7 +111,8 @@ impl Groups {
     }
 
     pub fn remove(&mut self, member: &Member) {
-        let (term, id) = (term_of(&member.filter.selection), member.id());
+        let term = term_of(&member.filter.selection);
+        let id = member.id();
         let Some(groups) = self.by_term.get_mut(&term) else {
             return;
         };

@@ -72,7 +72,8 @@ impl Item {
 
     /// Returns the difference to the same object's earlier item, unless that saves nothing.
     pub fn patch_of(&self, before: &Item) -> Option<Bytes> {
-        let (uid, json) = (&self.object.metadata.uid, self.json(false));
+        let uid = &self.object.metadata.uid;
+        let json = self.json(false);
         let patch = watch_patch::encode(uid, before.json(false), json);
         (patch.len() < json.len() && *uid == before.object.metadata.uid).then(|| patch.into())
     }

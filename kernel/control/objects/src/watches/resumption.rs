@@ -36,7 +36,8 @@ pub fn changes(
         patches: false,
         ..filter.clone()
     };
-    let (mut changes, revision) = (Vec::new(), start.state.revision());
+    let mut changes = Vec::new();
+    let revision = start.state.revision();
     for (key, [before, after]) in differences(&filter.selection, start, from, digest)? {
         let change = |kind, previous, object| {
             let key = key.clone();
@@ -90,7 +91,8 @@ fn differences(
     if oldest - from > MAX_UNKNOWN_REVISIONS {
         return Err(expired());
     }
-    let (mut differences, mut expected) = (Differences::new(), UidDigest::default());
+    let mut differences = Differences::new();
+    let mut expected = UidDigest::default();
     for (key, object) in start.list(selection) {
         if object.metadata.resource_version > from {
             differences.insert(key, [Some(object.clone()), Some(object)]);

@@ -43,7 +43,8 @@ impl SharedResumptions {
         digest: u64,
         compute: impl FnOnce() -> Result<Changes, ApiError>,
     ) -> Result<(Changes, Vec<Arc<Event>>), ApiError> {
-        let (state, revision) = (&start.state, start.state.revision());
+        let state = &start.state;
+        let revision = start.state.revision();
         let is_costly = |filter: &Arc<Filter>| {
             filter.selection.namespace.is_empty() && state.changed_at(&filter.selection.resource) > 0
         };

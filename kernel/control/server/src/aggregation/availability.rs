@@ -97,10 +97,8 @@ async fn check_on_changes(extensions: &Extensions, key: &Key, deleted: &mut Dele
     let mut changes = extensions
         .replica
         .watch_only(extensions.replica.snapshot().revision(), resources.into())?;
-    let (mut leadership, mut retry) = (
-        extensions.replica.leadership(),
-        sampan_tasks::backoff::Backoff::new(FIRST_RETRY, PERIOD),
-    );
+    let mut leadership = extensions.replica.leadership();
+    let mut retry = sampan_tasks::backoff::Backoff::new(FIRST_RETRY, PERIOD);
     loop {
         let object = extensions.replica.snapshot().require(key)?;
         let spec = ApiServiceSpec::of(&object);
@@ -118,7 +116,8 @@ async fn check_on_changes(extensions: &Extensions, key: &Key, deleted: &mut Dele
             OUTAGES.add([&*key.name, condition(&spec, &answer).reason], 1);
         }
         let term = *leadership.borrow_and_update();
-        let (mut is_reported, mut emptied) = (true, Ok(()));
+        let mut is_reported = true;
+        let mut emptied = Ok(());
         if let Some(term) = term {
             is_reported = report(extensions, term, key, &object, &condition(&spec, &answer)).await;
             if let Ok(resources) = &answer {

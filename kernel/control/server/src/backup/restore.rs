@@ -72,7 +72,8 @@ impl Restore {
     /// If this build is too old for the snapshot, or the data directory is not free or cannot be written.
     pub fn prepare(file: SnapshotFile, data: &Path, mut names: Names) -> Result<Self, BackupError> {
         check_free(data, file.keys.is_some())?;
-        let (needed, own) = (file.contents.level, u64::from(features::LEVEL));
+        let needed = file.contents.level;
+        let own = u64::from(features::LEVEL);
         if needed > own {
             let reason = format!("it has the feature level {needed}, and this build {own}: install a newer sampan");
             return Err(invalid(&file.path, reason));

@@ -244,7 +244,8 @@ impl Snapshots {
 
     /// Returns the time of the snapshot.
     async fn take_with_retries(&self, replica: &ReplicaHandle) -> Timestamp {
-        let (mut failures, max_delay) = (0_u32, MAX_RETRY_DELAY.min(self.schedule.every));
+        let mut failures = 0_u32;
+        let max_delay = MAX_RETRY_DELAY.min(self.schedule.every);
         loop {
             let now = Timestamp::now();
             match self.take(replica, now).await {
@@ -266,7 +267,8 @@ impl Snapshots {
         self.check_disk(replica.status().state_bytes).await?;
 
         let (header, store) = replica.state().await.map_err(BackupError::State)?;
-        let (encryption, files) = (self.schedule.encryption(self.files.dir()).await?, self.files.clone());
+        let encryption = self.schedule.encryption(self.files.dir()).await?;
+        let files = self.files.clone();
         let record = self.record(now, &encryption);
         let write = move |out: &mut dyn Write| {
             let mut keys = Vec::new();
@@ -297,7 +299,8 @@ impl Snapshots {
         let Target::Directory(dir) = self.schedule.target.clone() else {
             return Ok(());
         };
-        let (place, own) = (dir.clone(), self.files.dir().to_owned());
+        let place = dir.clone();
+        let own = self.files.dir().to_owned();
         let is_shared = blocking(move || Ok(share_disk(&place, &own))).await?;
         self.is_on_own_disk.store(is_shared, Ordering::Relaxed);
 
@@ -343,7 +346,8 @@ impl Snapshots {
 
     pub fn status(&self) -> ScheduledSnapshots {
         let age = |time: Timestamp| (Timestamp::now().as_second() - time.as_second()).max(0).unsigned_abs();
-        let (last_good, interval_seconds) = (*self.last_good.lock(), self.schedule.every.as_secs());
+        let last_good = *self.last_good.lock();
+        let interval_seconds = self.schedule.every.as_secs();
         let mut failure = self.failure.lock().clone();
         // A write that hangs gives no error.
         if failure.is_empty() && age(last_good.unwrap_or_default().max(self.started)) / 2 > interval_seconds {

@@ -8,7 +8,8 @@ use sampan_state::{Header, Store};
 
 /// Streams the bytes of a checkpoint.
 pub fn stream(header: Header, store: Store, keys: Bytes, recipients: Vec<String>) -> ResponseStream<SnapshotPiece> {
-    let (cluster, revision) = (header.cluster.clone(), header.revision);
+    let cluster = header.cluster.clone();
+    let revision = header.revision;
     let chunks = state_chunks(header, store).enumerate();
     Box::pin(chunks.map(move |(number, data)| {
         let mut chunk = SnapshotPiece {

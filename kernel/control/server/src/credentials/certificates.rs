@@ -70,7 +70,8 @@ impl Machines for Certificates {
     }
 
     async fn renew_node(&self, name: &str) -> Result<rpc::Certificate, ApiError> {
-        let (role, name) = (NODE.to_owned(), name.to_owned());
+        let role = NODE.to_owned();
+        let name = name.to_owned();
         self.rotate(&rpc::RotateRequest { role, name }).await
     }
 }
@@ -231,7 +232,8 @@ impl rpc::certificates_server::Certificates for Certificates {
     }
 
     async fn renew_for_overlay(&self, request: Request<rpc::RenewRequest>) -> RpcResult<rpc::RenewResponse> {
-        let (who, csr_pem) = (caller(&request)?, &request.get_ref().csr_pem);
+        let who = caller(&request)?;
+        let csr_pem = &request.get_ref().csr_pem;
         // The Node need not exist yet: the overlay admits only the peers that have one.
         let refusal = || ApiError::new(Reason::Forbidden, "only a node gets a certificate for the overlay");
         let node = who.node().ok_or_else(refusal)?;

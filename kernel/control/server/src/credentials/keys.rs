@@ -35,7 +35,8 @@ impl rpc::keys_server::Keys for Keys {
         request: Request<rpc::RotateTokenKeyRequest>,
     ) -> RpcResult<rpc::RotateTokenKeyResponse> {
         check_admin(&caller(&request)?, "rotate the key of tokens")?;
-        let (authority, grace) = (self.accounts.key_of_authority().ok(), request.get_ref().grace_seconds);
+        let authority = self.accounts.key_of_authority().ok();
+        let grace = request.get_ref().grace_seconds;
         Ok(Response::new(
             sampan_auth::revocation::token_keys::rotate(&self.shared, authority, grace).await?,
         ))

@@ -121,7 +121,8 @@ impl Journal {
                 .file_stem()
                 .and_then(|stem| u64::from_str_radix(stem.to_str()?, 16).ok());
             if let Some(number) = number.filter(|number| path == self.path(*number)) {
-                let (bytes, key) = (fs::metadata(&path)?.len(), KeyId::of_file(&path));
+                let bytes = fs::metadata(&path)?.len();
+                let key = KeyId::of_file(&path);
                 segments.push(Segment { number, bytes, key });
             } else if number.is_some() {
                 // A rewrite under a new key was interrupted.
@@ -174,7 +175,8 @@ impl Journal {
         while let Some(at) = self.segments.iter().flatten().position(is_outdated) {
             self.writer = None;
             let number = self.segments.get_or_insert_default()[at].number;
-            let (path, next) = (self.path(number), self.path(number).with_extension("new"));
+            let path = self.path(number);
+            let next = self.path(number).with_extension("new");
             let mut writer = segment::Writer::create(&next, &self.keys)?;
             let batches = segment::batches(fs::read(&path).unwrap_or_default(), &self.keys);
             batches.iter().try_for_each(|batch| writer.append(batch, &[]))?;
@@ -219,7 +221,8 @@ impl Journal {
             .next_back()
             .map_or(0, |last| last.number + 1);
         let writer = segment::Writer::create(&self.path(number), &self.keys)?;
-        let (bytes, key) = (writer.bytes, writer.key());
+        let bytes = writer.bytes;
+        let key = writer.key();
         self.segments
             .get_or_insert_default()
             .push_back(Segment { number, bytes, key });
@@ -273,7 +276,8 @@ impl Files {
             problem: self.problem.unwrap_or_default(),
             ..HistoryResponse::default()
         };
-        let (mut namespaces, mut next) = (NamespaceStarts::default(), None);
+        let mut namespaces = NamespaceStarts::default();
+        let mut next = None;
         // The newest come first, so the start of a namespace is known before the records that precede it.
         for mut file in self.files.into_iter().rev() {
             let mut bytes = Vec::new();

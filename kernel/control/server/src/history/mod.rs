@@ -81,7 +81,8 @@ impl History {
         if self.replica.is_stalled() {
             return;
         }
-        let (journal, replica) = (self.journal.clone(), self.replica.clone());
+        let journal = self.journal.clone();
+        let replica = self.replica.clone();
         let work = move || journal.lock().catch_up(&replica.snapshot(), is_last);
         // The journal reports its own problems.
         let _ = sampan_tasks::spawn_blocking(work).await;

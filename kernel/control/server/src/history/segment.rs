@@ -72,7 +72,8 @@ pub fn batches(mut file: Vec<u8>, keys: &EncryptionKeys) -> Vec<HistoryBatch> {
         Ok(Some(cipher)) if file.starts_with(ENCRYPTED) => (HEADER_BYTES, Some(cipher)),
         _ => return Vec::new(),
     };
-    let (mut rest, mut found) = (&mut file[header..], Vec::new());
+    let mut rest = &mut file[header..];
+    let mut found = Vec::new();
     while let Some((content, later)) = next_frame(rest) {
         let plain = match &cipher {
             Some(cipher) => cipher.open(found.len() as u64, content),

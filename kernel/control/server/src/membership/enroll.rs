@@ -176,7 +176,8 @@ pub fn authority_file(dir: &Path) -> PathBuf {
 /// I/O, or if there are none.
 pub fn node_identity(dir: &Path) -> Result<(String, KeyPair), EnrollError> {
     let missing = || io::Error::from(io::ErrorKind::NotFound);
-    let (authority, own) = (dir.join(AUTHORITY_FILE), node_file(dir));
+    let authority = dir.join(AUTHORITY_FILE);
+    let own = node_file(dir);
     let ca_pem = read_small(&authority, MAX_FILE).and_then(|text| text.ok_or_else(missing));
     let pair = read_pair(&own).and_then(|pair| pair.ok_or_else(missing));
     Ok((ca_pem.map_err(io_error(&authority))?, pair.map_err(io_error(&own))?))
@@ -231,7 +232,8 @@ impl Admission {
     pub fn store(self, dir: &Path, server: &Path) -> Result<Enrolled, EnrollError> {
         match &self.secret {
             Secret::Node(pair) => {
-                let (authority, own) = (dir.join(AUTHORITY_FILE), node_file(dir));
+                let authority = dir.join(AUTHORITY_FILE);
+                let own = node_file(dir);
                 write_private(&authority, self.ca_pem.as_bytes()).map_err(io_error(&authority))?;
                 write_pair(&own, pair).map_err(io_error(&own))?;
             }

@@ -35,7 +35,8 @@ pub async fn wait_until_removed(
     let mut was_named = false;
     let mut noted = 0;
     loop {
-        let (state, status) = (replica.snapshot(), replica.status());
+        let state = replica.snapshot();
+        let status = replica.status();
         if let Err(error) = build.check(&state) {
             return Some(error.message);
         }

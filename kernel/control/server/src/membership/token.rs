@@ -157,6 +157,7 @@ impl Token {
             );
             return Err(ApiError::new(Reason::Forbidden, message));
         }
+
         let status = object.field_value("status");
         let status = TokenStatus::new(&status);
         let mut used = status.used_by().as_slice().to_vec();

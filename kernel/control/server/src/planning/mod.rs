@@ -95,7 +95,8 @@ fn run(
         ..rpc::PlanReport::default()
     };
     let ended = Simulation::start(blueprint, store, budget)?.run(who, steps);
-    let (mut findings, is_settled) = (report::Findings::of(&ended), ended.was_settled);
+    let mut findings = report::Findings::of(&ended);
+    let is_settled = ended.was_settled;
     (report.results, report.incomplete) = (ended.steps.results(), ended.incomplete.clone().unwrap_or_default());
     drop(ended);
     // A caller whose steps are all refused learns nothing about the cluster.

@@ -86,7 +86,8 @@ impl<'a> SeriesSum<'a> {
 
 /// Parses a line after the metric's name: optional labels, a value, and an optional timestamp, which is ignored.
 fn series(text: &str) -> Option<(BTreeMap<String, String>, f64)> {
-    let (mut labels, mut rest) = (BTreeMap::new(), text.trim_start());
+    let mut labels = BTreeMap::new();
+    let mut rest = text.trim_start();
     if let Some(inner) = rest.strip_prefix('{') {
         rest = inner.trim_start();
         while !rest.starts_with('}') {
@@ -102,7 +103,8 @@ fn series(text: &str) -> Option<(BTreeMap<String, String>, f64)> {
 
 /// Returns the string in quotes at the start of a text, and the rest of the text.
 fn quoted(text: &str) -> Option<(String, &str)> {
-    let (mut value, mut chars) = (String::new(), text.strip_prefix('"')?.chars());
+    let mut value = String::new();
+    let mut chars = text.strip_prefix('"')?.chars();
     loop {
         value.push(match chars.next()? {
             '"' => return Some((value, chars.as_str())),

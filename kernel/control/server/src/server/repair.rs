@@ -55,7 +55,8 @@ pub async fn record_members(replica: ReplicaHandle, own: u64, data: PathBuf, clo
             let current = members(&state);
             if current != recorded {
                 let listed = own_id::list(&current, own);
-                let (path, text) = (data.join(MEMBERS), json!(listed).to_string());
+                let path = data.join(MEMBERS);
+                let text = json!(listed).to_string();
                 let written = sampan_tasks::spawn_blocking(move || write_private(&path, text.as_bytes())).await;
                 if !matches!(written, Ok(Ok(()))) {
                     tracing::debug!(?written, "cannot record the members");
@@ -125,7 +126,8 @@ fn continue_with(mut salvage: Salvage, own: &ReplicaConfig, lock: &Lock, damage:
     let lost_entries = salvage.lost_entries;
     skip_used_revisions(&mut salvage.store, &mut salvage.header, clock::now_as_revision());
     let kept = replace_state(own, lock, &salvage.header, &salvage.store)?;
-    let (kept, revision) = (kept.display(), salvage.header.revision);
+    let kept = kept.display();
+    let revision = salvage.header.revision;
     tracing::warn!(
         lost_entries,
         revision,
@@ -208,7 +210,8 @@ impl PendingRepair {
                     renamed
                         .and_then(|()| fs::File::open(&own.dir)?.sync_all())
                         .map_err(failed)?;
-                    let (name, kept) = (&peer.name, kept.display());
+                    let name = &peer.name;
+                    let kept = kept.display();
                     tracing::warn!("{damage}: repaired from server \"{name}\". The old files are in {kept}");
                     return Ok(Attempt::Repaired(id));
                 }

@@ -35,7 +35,8 @@ pub struct ServerStatus {
 impl ServerStatus {
     /// Returns the status as this server knows it.
     pub(super) fn here(&self) -> StatusResponse {
-        let (status, state) = (self.replica.status(), self.replica.snapshot());
+        let status = self.replica.status();
+        let state = self.replica.snapshot();
         let voters = status
             .voters
             .iter()

@@ -51,7 +51,8 @@ fn holders<'a>(
 /// Records the images of a load on all ready nodes, and removes the outdated records of those that cannot have one.
 /// Returns the names of the latter.
 pub async fn record(replica: &ReplicaHandle, answers: &[NodeImages]) -> Result<Vec<String>, ApiError> {
-    let (state, mut unrecorded) = (replica.snapshot(), Vec::new());
+    let state = replica.snapshot();
+    let mut unrecorded = Vec::new();
     let is_server = |node: &str| runs_agent(node, &state) == Some(true);
     let trusted = answers.iter().find(|(node, _)| is_server(node)).or(answers.first());
     for image in trusted.iter().flat_map(|(_, images)| images) {
@@ -78,7 +79,8 @@ pub async fn record(replica: &ReplicaHandle, answers: &[NodeImages]) -> Result<V
 
 /// Removes the records that a load on a single node contradicts, which would make that node undo it. Returns their names.
 pub async fn forget_others(replica: &ReplicaHandle, answers: &[NodeImages]) -> Result<Vec<String>, ApiError> {
-    let (state, mut forgotten) = (replica.snapshot(), Vec::new());
+    let state = replica.snapshot();
+    let mut forgotten = Vec::new();
     for image in answers.iter().flat_map(|(_, images)| images) {
         if find(&image.name, &state).is_some_and(|(recorded, _)| recorded.digest != image.digest) {
             forget(replica, &image.name).await?;

@@ -73,7 +73,8 @@ where
             })
         }
     });
-    let (mut answers, mut problems) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut problems = Vec::new();
     for result in futures::future::join_all(asked).await {
         match result {
             Ok(answer) => answers.push(answer),
@@ -241,7 +242,8 @@ impl rpc::runtime_server::Runtime for Runtime {
     }
 
     async fn usage(&self, request: Request<rpc::UsageRequest>) -> RpcResult<rpc::UsageResponse> {
-        let (who, state) = (caller(&request)?, self.replica.snapshot());
+        let who = caller(&request)?;
+        let state = self.replica.snapshot();
         for resource in ["nodes.metrics.k8s.io", "pods.metrics.k8s.io"] {
             authorization::check(&who, Verb::List, &Key::new(resource, "", ""), &state)?;
         }

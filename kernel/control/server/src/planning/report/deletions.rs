@@ -50,7 +50,8 @@ fn doomed(run: &Simulation<'_>, state: &Snapshot) -> BTreeSet<Key> {
                 doomed.contains(&key) || state.get(&key).is_some_and(|owner| takes_dependents(&owner))
             })
         };
-        let (owners, meta) = (&object.metadata.owner_references, &object.metadata);
+        let owners = &object.metadata.owner_references;
+        let meta = &object.metadata;
         let is_real = run.trace.real(&key, &object).is_some();
         if is_real
             && meta.deletion_timestamp.is_none()
@@ -84,7 +85,8 @@ pub fn root(key: &Key, deleted: &BTreeSet<Key>, real: &Snapshot) -> Option<Key> 
 }
 
 pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) -> Vec<Finding> {
-    let (real, mut effects) = (&run.trace.base, Vec::new());
+    let real = &run.trace.base;
+    let mut effects = Vec::new();
     // The effects on workloads tell of the pods, and those on Services of their slices.
     for key in deleted
         .iter()

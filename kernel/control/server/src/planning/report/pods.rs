@@ -24,7 +24,8 @@ struct Pods {
 }
 
 pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMap<Key, rpc::WorkloadCounts>) {
-    let (mut effects, mut all_counts) = (Vec::new(), BTreeMap::new());
+    let mut effects = Vec::new();
+    let mut all_counts = BTreeMap::new();
     for (key, pods) in gather(run, state) {
         let count =
             |pods: &[Pod], which: fn(&Object) -> bool| pods.iter().filter(|(_, pod)| which(pod)).map(|_| 1).sum();
@@ -63,7 +64,8 @@ pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMa
 
 /// Returns the workloads whose pods change or are refused.
 fn gather(run: &Simulation<'_>, state: &Snapshot) -> BTreeMap<Key, Pods> {
-    let (trace, states) = (&run.trace, [&run.trace.base, state]);
+    let trace = &run.trace;
+    let states = [&run.trace.base, state];
     let mut all: BTreeMap<Key, Pods> = trace
         .ready_pods
         .keys()
@@ -139,7 +141,8 @@ impl Workload<'_> {
             .map(|(_, pod)| pod.metadata.uid.as_str())
             .collect();
         let is_new = |(_, pod): &&Pod| !existing.contains(&*pod.metadata.uid) && workloads::is_running(pod);
-        let (created, removed) = (self.pods.after.iter().filter(is_new).count(), names(self.removed()));
+        let created = self.pods.after.iter().filter(is_new).count();
+        let removed = names(self.removed());
         let replaced = created.min(removed.len());
         let was_unbound: HashSet<&Key> = self
             .pods
@@ -236,7 +239,8 @@ impl Workload<'_> {
                 .map(|claim| claim.key)
                 .collect()
         };
-        let (before, after) = (claims(&self.pods.before), claims(&self.pods.after));
+        let before = claims(&self.pods.before);
+        let after = claims(&self.pods.after);
         let is_replaced = after.iter().any(|claim| self.run.trace.base.get(claim).is_none());
         let stays = |claim: &&Key| {
             self.state.get(claim).is_some_and(|claim| {

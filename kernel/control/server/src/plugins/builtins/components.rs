@@ -19,7 +19,8 @@ const DELAY: Duration = Duration::from_secs(1);
 /// Stores the components that Plugin objects name and the state lacks. Each is an entry of the log, so that other writes wait
 /// for one at the most.
 pub async fn store(replica: &ReplicaHandle, precompiled: Precompiled) -> Result<(), ApiError> {
-    let (state, plugins) = (replica.snapshot(), Selection::of(plugin::RESOURCE));
+    let state = replica.snapshot();
+    let plugins = Selection::of(plugin::RESOURCE);
     let specs = state
         .list(&plugins)
         .map(|(_, object)| object.field::<PluginSpec>("spec"));

@@ -136,7 +136,8 @@ pub fn author<'a>(slot: &str, who: &'a Identity) -> Author<'a> {
 
 impl ControlPlane for ControllerApi {
     fn documents(&self) -> Documents {
-        let (samples, own_settings) = (self.samples.snapshot(), self.settings.clone());
+        let samples = self.samples.snapshot();
+        let own_settings = self.settings.clone();
         Box::new(move |key, state| {
             discovery::document(key, state)
                 .or_else(|| samples.get(key).cloned())
@@ -194,7 +195,8 @@ impl ControlPlane for ControllerApi {
         done: Box<dyn FnOnce(ReviewResult) + Send>,
     ) -> Option<AbortHandle> {
         let (admission, runtime) = self.reviewer.wait().as_ref()?;
-        let (admission, slot) = (admission.upgrade()?, slot.to_owned());
+        let admission = admission.upgrade()?;
+        let slot = slot.to_owned();
         let review = async move {
             let who = identity(&slot);
             let result = admission
@@ -221,7 +223,8 @@ impl ControlPlane for ControllerApi {
         }
 
         let (done, reviewed) = mpsc::channel();
-        let (plans, state) = (plans.to_vec(), state.clone());
+        let plans = plans.to_vec();
+        let state = state.clone();
         let review = async move {
             let chain = admission.chain(&state);
             let reviews = Vec::from_iter(plans.into_iter().map(|plan| admit_placement(&chain, plan).boxed()));

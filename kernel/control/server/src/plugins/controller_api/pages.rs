@@ -35,7 +35,9 @@ pub fn document(key: &Key, state: &Snapshot) -> Option<Arc<Object>> {
         return None;
     }
     let selection = Selection::of(&key.resource);
-    let (mut items, mut bytes, mut next) = (Vec::new(), 0, Value::Null);
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    let mut next = Value::Null;
     for (index, (key, object)) in state.list_after(&selection, Some(&after)).enumerate() {
         match &*key.resource {
             "pods" => items.extend(pod(&key, &object, state)),

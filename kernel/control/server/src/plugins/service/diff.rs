@@ -75,7 +75,9 @@ impl Plugins {
         let permit = self.permits.placing.clone().acquire_owned().await;
         let permit = permit.map_err(|error| ApiError::internal(error.to_string()))?;
         let policies = self.policies.clone();
-        let (slot, active, candidate) = (slot.to_owned(), active.to_owned(), candidate.to_owned());
+        let slot = slot.to_owned();
+        let active = active.to_owned();
+        let candidate = candidate.to_owned();
         let placing = sampan_tasks::spawn_blocking(move || {
             let _permit = permit;
             let scenario = scenario_of(&state, &slot);

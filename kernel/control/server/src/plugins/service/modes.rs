@@ -33,7 +33,8 @@ fn check_usable(plugin: &SlotPlugin) -> Result<(), ApiError> {
     if !plugin.spec.is_pending() {
         return check_loadable(&plugin.object);
     }
-    let (key, image) = (&plugin.key, &plugin.spec.image);
+    let key = &plugin.key;
+    let image = &plugin.spec.image;
     let message = format!(
         "{key} waits for its image {image}: `sampan plugin describe {}` says why",
         key.name
@@ -166,7 +167,8 @@ impl Plugins {
             let slot = &all[this].spec.slot;
             let active = all.iter().find(|plugin| plugin.spec.mode == Mode::Active);
             if let Some(active) = active.filter(|active| active.key != all[this].key) {
-                let (key, active) = (&all[this].key, &active.key.name);
+                let key = &all[this].key;
+let active = &active.key.name;
                 let message = format!(
                     "{key} is not active in the slot \"{slot}\", \"{active}\" is: use `sampan plugin rollback {active}` \
                      instead"

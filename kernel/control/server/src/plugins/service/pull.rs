@@ -92,8 +92,10 @@ impl Plugins {
         let pulled = self.pull(&spec.image, &credentials).await?;
         let adapted = self.adapt(pulled.bytes.into()).await?;
         let bytes = adapted.map_err(|error| InstallError::Component(error.to_string()))?;
-        let (engine, component) = (self.engine.clone(), bytes.clone());
-        let (world, config) = (spec.world, spec.config.clone());
+        let engine = self.engine.clone();
+        let component = bytes.clone();
+        let world = spec.world;
+        let config = spec.config.clone();
         let tested = self.aside(move || engine.load(world, &component, &config, engine.limits(world)));
         let loaded = self
             .while_compiling(key, object, tested)
@@ -108,7 +110,9 @@ impl Plugins {
             .aside(move || ready_status(world, &loaded, size, &pulled.image_digest))
             .await?;
         // The commit ends the caller's task, and the event must still follow it.
-        let (plugins, key, object) = (self.clone(), key.clone(), object.clone());
+        let plugins = self.clone();
+        let key = key.clone();
+        let object = object.clone();
         let stored = tokio::spawn(async move { plugins.store(&key, &object, bytes, &status).await }).await;
         Ok(stored.map_err(|error| ApiError::internal(error.to_string()))??)
     }

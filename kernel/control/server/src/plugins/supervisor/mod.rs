@@ -56,7 +56,9 @@ impl Policies {
         events: &EventRecorder,
         control_plane: Arc<dyn ControlPlane>,
     ) -> Self {
-        let (replica, leadership, engine) = (replica.clone(), replica.leadership(), engine.clone());
+        let leadership = replica.leadership();
+        let replica = replica.clone();
+        let engine = engine.clone();
         Self::start_with_leadership(replica, leadership, engine, builtins, events, control_plane)
     }
 
@@ -282,10 +284,13 @@ impl PluginSupervisor {
     }
 
     fn start_loop(&mut self, world: World, slot: &str) {
-        let (policy_loop, replica, registry) = (self.policy_loop(slot), self.replica.clone(), self.registry.clone());
+        let policy_loop = self.policy_loop(slot);
+        let replica = self.replica.clone();
+        let registry = self.registry.clone();
         let handler = match world {
             World::Scheduler => {
-                let (events, queries) = (self.events.of(slot), self.queries.open(slot));
+                let events = self.events.of(slot);
+                let queries = self.queries.open(slot);
                 let scheduler = SchedulingLoop::new(
                     slot,
                     replica,

@@ -27,7 +27,8 @@ impl Policies {
         has_time: &dyn Fn() -> bool,
     ) -> SteppedPolicies {
         let registry = Arc::new(self.registry.fork(replica.clone(), events.of("plugins")));
-        let (replica, leadership) = (replica.clone(), replica.leadership());
+        let leadership = replica.leadership();
+        let replica = replica.clone();
         let mut supervisor = PluginSupervisor::new(replica, leadership, registry, &self.builtins, events, plane);
         supervisor.stepped = Some(Vec::new());
         let mut policies = SteppedPolicies {
