@@ -8,8 +8,10 @@ use std::{fs, thread};
 
 const IMAGE: &str = "localhost/busybox:1";
 
-/// Serves the files of `/data`, and uses the processor while `/data/load` exists.
-const SCRIPT: &str = "trap 'exit 0' TERM; httpd -p 8080 -h /data; while true; do [ -e /data/load ] || sleep 1; done";
+/// Serves the files of `/data`. If `/data/load` exists at its start, it uses the processor until that is gone. Then it uses none:
+/// on a busy machine, a pod that polls would look loaded.
+const SCRIPT: &str = "trap 'exit 0' TERM; httpd -p 8080 -h /data; while [ -e /data/load ]; do :; done; \
+    while true; do sleep 3600 & wait $!; done";
 
 #[test]
 fn autoscalers_follow_their_metrics() {
@@ -36,7 +38,7 @@ fn apply(cluster: &Cluster, manifest: &Value) {
 /// Creates a workload whose `/data` is the test's directory with the same name.
 fn workload(cluster: &Cluster, kind: &str, name: &str) {
     let (data, labels) = (cluster.dir.path().join(name), json!({"app": name}));
-    fs::create_dir(&data).unwrap();
+    fs::create_dir_all(&data).unwrap();
     let container = json!({"name": "app", "image": IMAGE, "imagePullPolicy": "Never", "command": ["sh", "-c", SCRIPT],
         "ports": [{"containerPort": 8080}], "volumeMounts": [{"name": "data", "mountPath": "/data"}],
         "resources": {"requests": {"cpu": "20m"}, "limits": {"cpu": "100m"}}});
@@ -66,8 +68,9 @@ fn autoscaler(kind: &str, name: &str, max: u32, metrics: &[Value]) -> Value {
             "behavior": {"scaleUp": {"policies": policies}, "scaleDown": {"stabilizationWindowSeconds": 4}}}})
 }
 
+/// The target is 1m for each pod, which a loaded one exceeds even if other processes leave it little of its limit.
 fn cpu() -> Value {
-    let target = json!({"type": "Utilization", "averageUtilization": 75});
+    let target = json!({"type": "Utilization", "averageUtilization": 5});
     json!({"type": "Resource", "resource": {"name": "cpu", "target": target}})
 }
 
@@ -80,11 +83,19 @@ fn wait_for_text(cluster: &Cluster, name: &str, text: &str) -> String {
     cluster.until(&format!("describe hpa {name}"), |page| page.contains(text))
 }
 
+fn wait_for_active(cluster: &Cluster, name: &str, status: &str) {
+    cluster.ok(&format!(
+        "wait hpa/{name} --for=condition=ScalingActive={status} --timeout=60s"
+    ));
+}
+
 fn processor_load_scales_up_and_back(cluster: &Cluster) {
     apply(cluster, &autoscaler("Deployment", "web", 10, &[cpu()]));
     wait_for_text(cluster, "web", "deployments.apps \"web\" not found");
-    workload(cluster, "Deployment", "web");
+
+    fs::create_dir(cluster.dir.path().join("web")).unwrap();
     let load = cluster.file("web/load", "");
+    workload(cluster, "Deployment", "web");
     wait_for_replicas(cluster, "deploy/web", 10);
     wait_for_text(cluster, "web", "New size: 10; reason: cpu resource utilization");
     let page = wait_for_text(cluster, "web", "TooManyReplicas");
@@ -127,7 +138,7 @@ fn reported_metrics_scale_until_they_vanish(cluster: &Cluster) {
 
     fs::remove_file(cluster.dir.path().join("queue/metrics")).unwrap();
     wait_for_text(cluster, "worker", "404 Not Found from port 8080");
-    cluster.ok("wait hpa/worker --for=condition=ScalingActive=False");
+    wait_for_active(cluster, "worker", "False");
     assert_eq!(cluster.ok("get deploy worker -o jsonpath={.spec.replicas}"), "3");
     report("queue", "jobs{queue=\"mail\"} 0\nage 0\n");
     wait_for_replicas(cluster, "deploy/worker", 1);
@@ -156,7 +167,7 @@ fn every_scalable_kind_is_scaled(cluster: &Cluster) {
     cluster.ok("autoscale rs rs --name=second --max=2");
     wait_for_text(cluster, "rs", "the autoscaler \"second\" selects the same pods");
     cluster.ok("delete hpa second");
-    cluster.ok("wait hpa/rs --for=condition=ScalingActive");
+    wait_for_active(cluster, "rs", "True");
 }
 
 fn the_command_creates_autoscalers(cluster: &Cluster) {
