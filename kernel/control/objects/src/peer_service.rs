@@ -57,6 +57,7 @@ impl PeersService {
             let message = format!("this is member {}, not member {}", own.member, header.to);
             return Err(ApiError::bad_request(message));
         }
+
         let peer = Peer {
             id: header.from,
             name: name.to_owned(),
@@ -72,6 +73,7 @@ impl PeersService {
             self.peers.book().learn(peer);
             return Ok(header.from);
         }
+
         // This server's state may be old; after the barrier it is current.
         self.replica.barrier().await?;
         if members(&self.replica.snapshot())
@@ -81,6 +83,7 @@ impl PeersService {
             self.peers.book().learn(peer);
             return Ok(header.from);
         }
+
         let message = format!(
             "server \"{name}\" with the id {:x} is not a member of this cluster: was it removed?",
             header.from

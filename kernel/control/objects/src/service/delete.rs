@@ -65,9 +65,11 @@ impl Writer {
             );
             return Err(ApiError::bad_request(message));
         }
+
         self.replica.barrier().await?;
         let listing = Listing::of(self.replica.snapshot());
         authorization::check(who, Verb::DeleteCollection, &read::whole(&selection), &listing.state)?;
+
         let (mut list, _) = reader
             .page(
                 custom.as_ref(),
@@ -78,6 +80,7 @@ impl Writer {
                 usize::MAX,
             )
             .await?;
+
         let options = rpc::DeleteRequest {
             evict: false,
             ..request.options.unwrap_or_default()
@@ -111,11 +114,13 @@ impl Writer {
         if request.dry_run {
             check_uid(&key, &request.uid, &stored)?;
         }
+
         let mut warnings = self
             .admission
             .chain(state)
             .allow_deletion(who, &key, &stored, request)
             .await?;
+
         if request.evict && is_served(&key, "eviction") {
             let evicted = eviction::evict(&self.replica, &key, request).await?;
             return Ok(rpc::WriteResponse { warnings, ..evicted });
@@ -123,6 +128,7 @@ impl Writer {
         if request.dry_run {
             return Ok(response(&key, Some(&stored), Outcome::Deleted, warnings));
         }
+
         let deletion = Deletion {
             uid: request.uid.clone(),
             grace_period_seconds: request.grace_period_seconds,
@@ -138,6 +144,7 @@ impl Writer {
         warnings.extend(keep_policies(&mut writes, state)?);
         // The response is about the last write.
         writes.rotate_left(count);
+
         let committed = self.replica.commit_one(Plan { writes }).await?;
         Ok(rpc::WriteResponse {
             warnings,

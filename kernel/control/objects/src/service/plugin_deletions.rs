@@ -18,6 +18,7 @@ pub fn keep_policies(writes: &mut Vec<Write>, state: &Snapshot) -> Result<Option
     if !writes.iter().any(is_deletion) {
         return Ok(None);
     }
+
     let slot = SlotPlugin::all(state, World::Network, NETWORK_POLICY);
     let has_active = slot.iter().any(|plugin| plugin.spec.mode == Mode::Active);
     let deciding_mode = if has_active { Mode::Active } else { Mode::LastGood };
@@ -36,6 +37,7 @@ pub fn keep_policies(writes: &mut Vec<Write>, state: &Snapshot) -> Result<Option
         }
         deciding = deciding.or((deleted.spec.mode == deciding_mode).then_some(deleted));
     }
+
     let Some(deciding) = deciding else { return Ok(None) };
     let advice = format!(
         "activate another plugin in the slot \"{NETWORK_POLICY}\", or lift all NetworkPolicies with `sampan plugin remove \
@@ -70,6 +72,7 @@ fn copy(deleted: &SlotPlugin, state: &Snapshot) -> Result<Vec<Write>, ApiError> 
     copy.metadata
         .annotations
         .insert("sampan.dev/copy-of".to_owned(), original);
+
     let key = Key::new(plugin::RESOURCE, "", KEPT_NETWORK_POLICY);
     let operations = match state.get(&key) {
         Some(earlier) => {

@@ -78,6 +78,7 @@ impl Reader {
     pub(super) async fn list(&self, who: &Identity, request: &rpc::ListRequest) -> Result<rpc::ListResponse, ApiError> {
         let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
         request_span::record_selection(&selection);
+
         let token = Some(request.continue_token.as_str()).filter(|token| !token.is_empty());
         let token = token.map(Token::decode).transpose()?;
         // Further pages show the revision of the first, which another server may have sent.
@@ -85,6 +86,7 @@ impl Reader {
         if !request.stale && !token.as_ref().is_some_and(is_known) {
             self.replica.barrier().await?;
         }
+
         let now = self.replica.snapshot();
         let view = authorization::check_selection(who, Verb::List, &selection, &now)?;
         if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
@@ -93,6 +95,7 @@ impl Reader {
         if hooks::of(&selection.resource).origin == Origin::Measured {
             return self.list_metrics(&selection).await;
         }
+
         list_at_revision::check_reached(&now, request.revision)?;
         let listing = match &token {
             Some(token) => self.continued(now, &selection, token)?,
@@ -107,6 +110,7 @@ impl Reader {
         let (mut response, last) = self
             .page(custom.as_ref(), &listing, &selection, &view, after, limit)
             .await?;
+
         let Some(last) = last else { return Ok(response) };
         let earlier = token.filter(|token| token.revision != 0);
         let has_selector = selection.labels != LabelSelector::default() || selection.fields != FieldSelector::default();
@@ -117,6 +121,7 @@ impl Reader {
                 None => listing.list_after(&selection, Some(&last)).count() as u64,
             };
         }
+
         let next = Token {
             revision: listing.revision,
             began_ms: earlier.map_or_else(|| self.replica.now_millis(), |earlier| earlier.began_ms),

@@ -36,6 +36,7 @@ pub fn changes(
         patches: false,
         ..filter.clone()
     };
+
     let mut changes = Vec::new();
     let revision = start.state.revision();
     for (key, [before, after]) in differences(&filter.selection, start, from, digest)? {
@@ -53,6 +54,7 @@ pub fn changes(
                 items,
             )
         };
+
         match (before, after) {
             (Some(before), Some(after)) if before.metadata.uid == after.metadata.uid => {
                 let is_known = before.metadata.resource_version <= from;
@@ -71,6 +73,7 @@ pub fn changes(
             }
         }
     }
+
     changes.retain(|change: &Change| change.audience != Audience::Nobody);
     Ok(changes.into_iter().map(Arc::new).collect())
 }
@@ -91,6 +94,7 @@ fn differences(
     if oldest - from > MAX_UNKNOWN_REVISIONS {
         return Err(expired());
     }
+
     let mut differences = Differences::new();
     let mut expected = UidDigest::default();
     for (key, object) in start.list(selection) {
@@ -104,6 +108,7 @@ fn differences(
     if differences.is_empty() && expected == digest {
         return Ok(differences);
     }
+
     let events = start.state.since(oldest)?;
     for event in events.iter().rev().filter(|event| selection.matches_key(&event.key)) {
         let before = event
@@ -116,6 +121,7 @@ fn differences(
             differences.insert(event.key.clone(), [before.cloned(), None]);
         }
     }
+
     let earlier = differences.values().filter_map(|[before, _]| before.as_ref());
     earlier.for_each(|object| expected.add(&object.metadata.uid));
     if expected == digest {

@@ -51,6 +51,7 @@ impl SharedResumptions {
         let Some(filter) = start.shared.clone().filter(is_costly) else {
             return Ok((compute()?, Vec::new()));
         };
+
         let key = (Arc::as_ptr(&filter).addr(), from, digest);
         let known = self.0.lock().get(&key).cloned();
         if let Some(known) = known
@@ -59,6 +60,7 @@ impl SharedResumptions {
         {
             return Ok((known.changes, events));
         }
+
         let changes = compute()?;
         let difference = Difference {
             _filter: filter,
@@ -66,6 +68,7 @@ impl SharedResumptions {
             bytes: changes.iter().map(|change| change.item.bytes).sum(),
             changes: changes.clone(),
         };
+
         let mut all = self.0.lock();
         if all.len() >= MAX_ENTRIES || all.values().map(|one| one.bytes).sum::<usize>() > MAX_BYTES {
             all.clear();

@@ -99,11 +99,13 @@ async fn check_on_changes(extensions: &Extensions, key: &Key, deleted: &mut Dele
         .watch_only(extensions.replica.snapshot().revision(), resources.into())?;
     let mut leadership = extensions.replica.leadership();
     let mut retry = sampan_tasks::backoff::Backoff::new(FIRST_RETRY, PERIOD);
+
     loop {
         let object = extensions.replica.snapshot().require(key)?;
         let spec = ApiServiceSpec::of(&object);
         let attempts = (0..ATTEMPTS).map(|_| Box::pin(resources_of(extensions, &spec)));
         let answer = select_ok(attempts).await.map(|(resources, _)| resources);
+
         let former = match &answer {
             Ok(resources) => extensions
                 .resources
@@ -115,6 +117,7 @@ async fn check_on_changes(extensions: &Extensions, key: &Key, deleted: &mut Dele
         if answer.is_err() && former.is_some() {
             OUTAGES.add([&*key.name, condition(&spec, &answer).reason], 1);
         }
+
         let term = *leadership.borrow_and_update();
         let mut is_reported = true;
         let mut emptied = Ok(());
@@ -126,6 +129,7 @@ async fn check_on_changes(extensions: &Extensions, key: &Key, deleted: &mut Dele
         } else {
             deleted.forget_removed(&extensions.replica.snapshot());
         }
+
         let delay = match answer.and(emptied) {
             Ok(()) if is_reported => {
                 retry.reset();

@@ -91,6 +91,7 @@ pub async fn serve(
     // Clients without a certificate may connect for health checks and joins; the authentication layer refuses their other
     // calls.
     let incoming = TlsIncoming::new(incoming, credentials, Clients::Anybody)?.admitting_revoked();
+
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<ObjectsServer<Objects>>().await;
     let reflection = tonic_reflection::server::Builder::configure()
@@ -100,11 +101,13 @@ pub async fn serve(
     let reflection = reflection
         .inspect_err(|error| tracing::error!(%error, "cannot offer gRPC reflection"))
         .ok();
+
     let (local, mut routes) = routes(services);
     routes = routes.add_service(health_service);
     if let Some(reflection) = reflection {
         routes = routes.add_service(reflection);
     }
+
     let steps = Arc::new(steps);
     let authentication = |handlers| AuthLayer {
         steps: steps.clone(),
@@ -114,6 +117,7 @@ pub async fn serve(
     let (to_clients, clients) = mpsc::unbounded_channel();
     let distribute = connections::distribute(incoming, to_servers, to_clients);
     let distribute = serving.clone().run_until_cancelled_owned(distribute);
+
     let tasks = [
         threads.accept.spawn(supervised(distribute.map(drop))),
         threads.peers.spawn(supervised(serve_queue(

@@ -118,6 +118,7 @@ impl Certificates {
 
     fn renew(&self, who: &Identity, request: &rpc::RenewRequest) -> Result<rpc::RenewResponse, ApiError> {
         check_csr(&request.csr_pem)?;
+
         let authority = &self.authority;
         let signed = match (who.node(), who.server()) {
             (Some(node), _) => {
@@ -145,6 +146,7 @@ impl Certificates {
             (None, None) => authority.sign_client(who, &request.csr_pem),
         };
         let cert_pem = signed.map_err(|error| ApiError::bad_request(error.to_string()))?;
+
         tracing::info!(user = who.user, "renewed a certificate");
         self.own.credentials.note_client(&cert_pem);
         Ok(rpc::RenewResponse {

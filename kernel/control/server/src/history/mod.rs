@@ -94,6 +94,7 @@ impl rpc::history_server::History for History {
         let who = caller(&request)?;
         let rpc::HistoryRequest { about, limit } = request.into_inner();
         let about = about.ok_or_else(|| ApiError::bad_request("the request names neither an object nor a plugin"))?;
+
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
         match &about {
@@ -103,6 +104,7 @@ impl rpc::history_server::History for History {
                 authorization::check(&who, Verb::Get, &plugin, &state)?;
             }
         }
+
         let turn = self.reading.clone().acquire_owned().await;
         let limit = Some(limit as usize).filter(|limit| *limit > 0);
         let journal = self.journal.clone();
@@ -123,6 +125,7 @@ impl rpc::history_server::History for History {
                 },
             })
         };
+
         let response = sampan_tasks::spawn_blocking(read).await;
         let response = response.map_err(|error| ApiError::internal(format!("the history cannot be read: {error}")))?;
         Ok(Response::new(rpc::HistoryResponse {

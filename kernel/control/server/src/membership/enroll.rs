@@ -256,6 +256,7 @@ pub async fn request_admission(ask: &Enroll, earlier: Option<&KeyPair>) -> Resul
     let ca_pem = pinned_authority(ask).await?;
     let request = Request::new()?;
     let welcome = call(ask, &ca_pem, request.csr_pem.clone(), earlier).await?;
+
     let enrolled = Enrolled {
         role: ask.role.as_str().to_owned(),
         name: ask.name.clone(),
@@ -279,6 +280,7 @@ pub async fn request_admission(ask: &Enroll, earlier: Option<&KeyPair>) -> Resul
         listen: ask.listen.clone(),
         advertise: ask.advertise.clone(),
     };
+
     let secret = match ask.role {
         Role::Node => Secret::Node(request.answered(welcome.cert_pem)),
         Role::Server => Secret::Server(welcome.ca_key_pem, welcome.keys),
@@ -310,12 +312,14 @@ async fn call(
             reason: sampan_tls::origin(&error),
         },
     };
+
     let dialer = Dialer::of_nobody(ca_pem, Tcp(address()), SERVERS_HOST)?;
     let endpoint = Endpoint::from_shared(format!("http://{}", ask.address))
         .map_err(away)?
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(JOIN_TIMEOUT);
     let channel = grpc::Connector::new(dialer).connect(&endpoint).await.map_err(away)?;
+
     let signature = earlier.and_then(|pair| pki::possession::prove(pair, &csr_pem));
     let request = JoinRequest {
         token: ask.token.reveal(),
@@ -330,6 +334,7 @@ async fn call(
         earlier_cert_pem: earlier.map(|pair| pair.cert_pem.clone()).unwrap_or_default(),
         earlier_signature: signature.unwrap_or_default().into(),
     };
+
     let answer = MembershipClient::new(channel).join(request).await;
     match answer {
         Ok(welcome) => Ok(welcome.into_inner()),

@@ -64,6 +64,7 @@ pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<MembershipSt
     let named = |id: &u64| wanted.iter().any(|peer| peer.id == *id);
     let voters = &status.voters;
     let is_in = |id: &u64| voters.contains(id) || status.learners.contains(id);
+
     if let Some(gone) = status.learners.iter().find(|id| !named(id)) {
         return Some(MembershipStep::Remove(*gone));
     }
@@ -73,6 +74,7 @@ pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<MembershipSt
     if let Some(new) = wanted.iter().find(|peer| !is_in(&peer.id)) {
         return Some(MembershipStep::Learn(new.id));
     }
+
     let progress = |id: u64| status.progress.iter().find(|progress| progress.member == id);
     let rising = |id: &&u64| wanted.iter().any(|peer| peer.id == **id && !peer.standby);
     for learner in status.learners.iter().filter(rising) {
@@ -82,6 +84,7 @@ pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<MembershipSt
             return Some(MembershipStep::Promote(*learner));
         }
     }
+
     if !named(&own) && voters.contains(&own) {
         return Some(
             status
@@ -118,6 +121,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peer
             peers.book().replace(wanted.clone());
             known = Some(wanted.clone());
         }
+
         let term = *leading.borrow_and_update();
         let step = match term {
             // A state without members is that of an older version, or not initialised: nobody is removed.
@@ -131,6 +135,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peer
         if let Some(step) = &step {
             apply_step(&replica, step).await;
         }
+
         let pause = async {
             match step {
                 None if risen => changed(&replica, state).await,

@@ -40,6 +40,7 @@ pub async fn wait_until_removed(
         if let Err(error) = build.check(&state) {
             return Some(error.message);
         }
+
         let level = features::in_force(&state);
         if noted != level {
             match write_private(&data.join(FILE), level.to_string().as_bytes()) {
@@ -48,12 +49,14 @@ pub async fn wait_until_removed(
                 Err(error) => tracing::debug!(%error, "cannot record the feature level"),
             }
         }
+
         let named = member(&state, own.member).is_some();
         let others = !members(&state).is_empty();
         if was_named && !named && others {
             return Some(taken_out(&own.name, "according to its own state"));
         }
         was_named |= named;
+
         let leads = status.leader == own.member;
         let is_leader_silent = status.leader == 0 || peers.silence(status.leader) > LEADER_TIMEOUT;
         let look = async {

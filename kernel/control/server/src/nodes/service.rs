@@ -78,6 +78,7 @@ async fn listen(
                 .await;
             return;
         }
+
         service.liveness.record_heartbeat(&beat.node);
         let answer = rpc::HeartbeatResponse {
             interval_ms: service.liveness.interval_ms(),

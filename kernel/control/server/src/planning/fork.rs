@@ -47,12 +47,14 @@ impl Blueprint {
         let fork = self.replica.fork(store.clone())?;
         let replica = || fork.replica.clone();
         let (recorder, events) = EventRecorder::unwritten("control-plane");
+
         let has_time = || budget.check(0).is_ok();
         let budget = budget.clone();
         let controllers = Arc::new(self.controllers.fork(Box::new(move || budget.clone().spent().boxed())));
         let policies = self
             .policies
             .fork(&fork.replica, &recorder, controllers.clone(), &has_time);
+
         let (plugins, default_plugins, conversion) = policies.on_request();
         let converters = Converters {
             webhooks: self.admission.converters.webhooks.clone(),
@@ -68,6 +70,7 @@ impl Blueprint {
             configurations: ConfigurationCache::for_fork(store.snapshot()),
         });
         controllers.set_reviewer(&admission);
+
         let writer = Writer {
             replica: replica(),
             kinds: Arc::new(Kinds {

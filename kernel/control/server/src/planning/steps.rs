@@ -102,6 +102,7 @@ impl Steps {
         };
         let deleted = deletion.and_then(|request| request.key.as_ref()).map(Key::from);
         let is_eviction = deletion.is_some_and(|request| request.evict);
+
         let mut concluded = rpc::StepResult::default();
         match (result, deleted) {
             (Ok(response), deleted) => {
@@ -140,6 +141,7 @@ impl Steps {
             }
             (Err(error), _) => concluded.failure = Some((&error).into()),
         }
+
         match self.results.get_mut(index) {
             Some(earlier) => *earlier = concluded,
             None => self.results.push(concluded),
@@ -199,6 +201,7 @@ async fn make(
             ));
         }
     };
+
     let outcome = if writes.is_empty() {
         Outcome::Unchanged
     } else {

@@ -185,10 +185,12 @@ impl PendingRepair {
         require_authority(&own.dir)?;
         let authority = Authority::open_in(&sampan_auth::keys::KeyFiles::new(&own.dir, own.keys.clone()), "")?;
         let credentials = Credentials::new(&authority.ca_pem(), &authority.issue_recovery()?)?;
+
         let next = own.dir.join(NEXT_ID);
         let failed = |source| StartError::io(&next, source);
         // Joins draw ids of 32 bits, so these never meet one of theirs.
         let id = read_id(&next)?.unwrap_or_else(|| (1 << 32) + u64::from(rand::random::<u32>()));
+
         let mut failures = Vec::new();
         for peer in others {
             let fetched = match find_member(peer, &credentials, [own.member, id]).await {
@@ -199,6 +201,7 @@ impl PendingRepair {
                 }
                 Err(error) => Err(error),
             };
+
             match fetched {
                 Ok((store, header)) => {
                     let kept = replace_state(own, lock, &header, &store)?;
@@ -210,6 +213,7 @@ impl PendingRepair {
                     renamed
                         .and_then(|()| fs::File::open(&own.dir)?.sync_all())
                         .map_err(failed)?;
+
                     let name = &peer.name;
                     let kept = kept.display();
                     tracing::warn!("{damage}: repaired from server \"{name}\". The old files are in {kept}");

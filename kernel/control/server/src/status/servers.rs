@@ -43,6 +43,7 @@ impl ServerStatus {
             .map(|id| (*id, if *id == status.leader { "leader" } else { "voter" }));
         let members = voters.chain(status.learners.iter().map(|id| (*id, "learner")));
         let member = |(id, role)| self.member(id, role, &status, &state);
+
         StatusResponse {
             cluster_name: self.cluster_name.clone(),
             version: self.build.version.clone(),
@@ -76,6 +77,7 @@ impl ServerStatus {
         let (version, level) = build.map(|build| (build.version, build.level)).unwrap_or_default();
         let progress = status.progress.iter().find(|progress| progress.member == id);
         let silent = (id != status.member).then(|| self.peers.silence(id));
+
         let mut member = rpc::Member {
             id,
             role: role.to_owned(),
@@ -89,6 +91,7 @@ impl ServerStatus {
             name,
             ..rpc::Member::default()
         };
+
         if id == status.member {
             self.build.version.clone_into(&mut member.version);
             member.level = self.build.level;
@@ -100,6 +103,7 @@ impl ServerStatus {
                 quota_bytes: status.quota_bytes,
                 ..disk
             });
+
             let is_stalled = self.replica.is_stalled();
             member.stuck = self.replica.failure().or(status.stuck.clone()).unwrap_or_default();
             member.set_stuck_cause(if member.stuck.is_empty() {
@@ -143,6 +147,7 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
         Some((_, answer)) => answer.as_ref(),
         None => Ok(here),
     };
+
     // An outdated leader has a lower term.
     let leads = |id: u64| status_of(id).ok().filter(|answer| answer.leader == id);
     let everybody = answers.iter().map(|(id, _)| *id).chain([own]);
@@ -151,6 +156,7 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
         .max_by_key(|answer| answer.raft_term)
         .unwrap_or(here)
         .clone();
+
     all.server.clone_from(&here.server);
     all.members.sort_by(|one, other| one.name.cmp(&other.name));
     for member in &mut all.members {

@@ -25,6 +25,7 @@ pub async fn forward(
     if start.namespace.is_empty() {
         sampan_api::DEFAULT_NAMESPACE.clone_into(&mut start.namespace);
     }
+
     let subresource = match start.process {
         Some(Process::Attach(_)) => "attach",
         _ => "exec",
@@ -32,6 +33,7 @@ pub async fn forward(
     service.check_pod(who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
     audit::note_session(&start, subresource);
     service.admission.allow_session(who, &start).await?;
+
     let mut node = service.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
     // dropped.
@@ -52,6 +54,7 @@ pub async fn forward(
         }
         Err(status) => return Err(node.explain(status)),
     };
+
     let closing = service.closing.clone();
     Ok(Box::pin(responses.take_until(async move {
         closing.cancelled().await;

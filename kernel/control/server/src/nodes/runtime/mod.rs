@@ -73,6 +73,7 @@ where
             })
         }
     });
+
     let mut answers = Vec::new();
     let mut problems = Vec::new();
     for result in futures::future::join_all(asked).await {
@@ -193,6 +194,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         if first.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut first.namespace);
         }
+
         let mut node = match first.proxy.clone() {
             Some(target) => proxy::resolve(self, &who, method.as_ref(), &target, &mut first).await?,
             None => {
@@ -205,6 +207,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         if first.check_only {
             return Ok(Response::new(Box::pin(stream::empty())));
         }
+
         // The stream to the node ends when the client aborts.
         let rest = chunks.take_while(|chunk| std::future::ready(chunk.is_ok()));
         let rest = rest.filter_map(|chunk| std::future::ready(chunk.ok()));

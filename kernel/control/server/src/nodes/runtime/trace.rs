@@ -57,6 +57,7 @@ where
                 ..rpc::TraceStep::default()
             }]
         };
+
         let mut more = if passed.contains(&step.next_node) {
             // The packet has not changed, so it will take the same path until its hop limit is reached.
             let circle = format!("{}, {}", passed.join(", "), step.next_node);
@@ -72,6 +73,7 @@ where
             let answer = ask(request_of(&step, protocol)).await;
             answer.unwrap_or_else(|error| text(format!("no answer: {error}"), rpc::TraceVerdict::Stops))
         };
+
         more.iter_mut().for_each(|next| next.way = step.way);
         next_hops.extend(self::next_hops(&more, &passed));
         let before = steps.iter().rposition(|before| before.way == step.way);

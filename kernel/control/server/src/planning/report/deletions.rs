@@ -42,6 +42,7 @@ fn doomed(run: &Simulation<'_>, state: &Snapshot) -> BTreeSet<Key> {
             .keys()
             .filter_map(|key| Some((key.clone(), state.get(key)?))),
     );
+
     let mut doomed = BTreeSet::new();
     while let Some((key, object)) = candidates.pop() {
         let is_going = |owner: &OwnerReference| {
@@ -103,6 +104,7 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
             );
             continue;
         }
+
         let root = root(key, deleted, real);
         let what = match (&root, origin) {
             (Some(root), _) => format!("deleted, with {}", named(root)),

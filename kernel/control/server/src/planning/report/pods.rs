@@ -39,6 +39,7 @@ pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMa
             ready_after: count(&pods.after, workloads::is_ready),
             least_ready: u32::try_from(i64::from(ready_before) + least).unwrap_or(0),
         };
+
         let workload = Workload {
             key: &key,
             pods,
@@ -71,6 +72,7 @@ fn gather(run: &Simulation<'_>, state: &Snapshot) -> BTreeMap<Key, Pods> {
         .keys()
         .map(|key| (key.clone(), Pods::default()))
         .collect();
+
     let workload_of = |key: &Key| Some(workloads::of(key, &*state.get(key)?, states));
     for ((key, reason), message) in &trace.messages {
         let is_refused = reason == "FailedCreate" && run.server.policies.fails_on(key);
@@ -85,11 +87,13 @@ fn gather(run: &Simulation<'_>, state: &Snapshot) -> BTreeMap<Key, Pods> {
             why.clone_from(&blocked.why);
         }
     }
+
     // The pods of a workload without a namespace may be anywhere.
     let mut namespaces: BTreeSet<Arc<str>> = all.keys().map(|key| key.namespace.clone()).collect();
     if namespaces.contains("") {
         namespaces = BTreeSet::from(["".into()]);
     }
+
     let mut by_owner: HashMap<String, Key> = HashMap::new();
     for (namespace, is_after) in namespaces
         .iter()
@@ -144,6 +148,7 @@ impl Workload<'_> {
         let created = self.pods.after.iter().filter(is_new).count();
         let removed = names(self.removed());
         let replaced = created.min(removed.len());
+
         let was_unbound: HashSet<&Key> = self
             .pods
             .before
@@ -156,6 +161,7 @@ impl Workload<'_> {
             .after
             .iter()
             .filter(|(key, pod)| was_unbound.contains(key) && node_of(pod).is_some());
+
         let parts = [
             (replaced, "replaced"),
             (created - replaced, "created"),
@@ -166,10 +172,12 @@ impl Workload<'_> {
         let mut parts: Vec<String> = parts
             .map(|(count, verb)| format!("{} {verb}", count_pods(count)))
             .collect();
+
         let counts = &self.counts;
         if counts.least_ready == 0 && counts.ready_before > 0 && counts.ready_after > 0 {
             parts.push("none ready for a while".to_owned());
         }
+
         if self.key.resource == "pods" && created == 0 && !removed.is_empty() {
             return self.loss_of_single_pod();
         }

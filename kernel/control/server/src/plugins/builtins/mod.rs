@@ -123,12 +123,14 @@ pub async fn keep(
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
+
             tokio::select! {
                 () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
                 gone = leadership.changed() => if gone.is_err() { return },
             }
         }
     };
+
     tokio::select! {
         () = closing.cancelled() => {}
         () = work => {}

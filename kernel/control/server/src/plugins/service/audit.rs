@@ -28,6 +28,7 @@ impl Plugins {
             config,
             ..
         } = object.field("spec")?;
+
         let invalid = |why: &str| ApiError::new(Reason::Invalid, format!("{key} cannot be audited: {why}"));
         if world != World::Admission {
             return Err(invalid(&format!("it is for the world {world}, not admission")));
@@ -35,9 +36,11 @@ impl Plugins {
         if !request.namespace.is_empty() {
             state.require(&Key::new("namespaces", "", &request.namespace))?;
         }
+
         let built_in = self.engine.precompiled().wasm(&digest).map(Bytes::from_static);
         let bytes = built_in.or_else(|| state.blob(&digest));
         let bytes = bytes.ok_or_else(|| invalid("its image is not pulled yet"))?;
+
         let busy = |_| {
             ApiError::new(
                 Reason::Conflict,
@@ -45,6 +48,7 @@ impl Plugins {
             )
         };
         let permit = self.permits.auditing.clone().try_acquire_owned().map_err(busy)?;
+
         // Loaded anew, so that the audit leaves no trace in the figures and the log of the plugin.
         let engine = self.engine.clone();
         let loading = self.aside(move || engine.load(world, &bytes, &config, engine.limits(world)));
@@ -55,6 +59,7 @@ impl Plugins {
         {
             return Err(invalid("it reviews no creation"));
         }
+
         let audit = computing(|| PluginAudit::new(request, who, &slot, plugin, state, self.converters.clone()));
         let pieces = futures::stream::try_unfold((audit, permit), |(mut audit, permit)| async move {
             let step = sampan_tasks::spawn_blocking(move || Some((audit.next()?, (audit, permit))));

@@ -17,6 +17,7 @@ impl Plugins {
         let (_, object) = found(&state, &request.name)?;
         let candidate = object.field::<PluginSpec>("spec").unwrap_or_default().effective();
         compares(&object, &candidate, &state)?;
+
         if candidate.world.runs_on_nodes() {
             return self.diff_on_nodes(&state, &candidate, request).await;
         }
@@ -25,6 +26,7 @@ impl Plugins {
             let message = format!("plugins of the world {world} run on the servers, not on nodes: leave out --node");
             return Err(ApiError::new(Reason::Invalid, message));
         }
+
         let (active, digest) = active_of(&state, &candidate).unwrap_or_else(|| (BUILT_IN.to_owned(), String::new()));
         let most = match request.most as usize {
             0 => MAX_DIFFERENCES,
@@ -37,11 +39,13 @@ impl Plugins {
         } else {
             Default::default()
         };
+
         let placed_anew = if request.what_if && candidate.world == World::Scheduler {
             Some(self.placed_anew(state, &candidate.slot, &active, &request.name).await?)
         } else {
             None
         };
+
         let [active_side, candidate_side] = report.sides.map(|one| Some(side(&one)));
         Ok(PluginDiff {
             world: candidate.world.to_string(),

@@ -22,6 +22,7 @@ impl Plugins {
                 "is a filter, whose output is discarded: its events have its failures",
             ));
         }
+
         if !spec.world.runs_on_nodes() {
             if !request.node.is_empty() {
                 return Err(invalid("runs on servers: leave out --node"));
@@ -31,6 +32,7 @@ impl Plugins {
                 lines: lines.unwrap_or_default().into_iter().map(Into::into).collect(),
             });
         }
+
         let mut nodes = self.nodes.each_node(&request.node)?.into_iter();
         let (Some((_, node)), None) = (nodes.next(), nodes.next()) else {
             return Err(invalid(
@@ -38,6 +40,7 @@ impl Plugins {
             ));
         };
         let node = node?;
+
         let ask = rpc::NodePluginLogsRequest {
             name: request.name.clone(),
             spec: serde_json::to_string(&spec).map_err(|error| ApiError::internal(error.to_string()))?,

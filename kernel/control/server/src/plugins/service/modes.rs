@@ -134,6 +134,7 @@ impl Plugins {
                 let message = format!("{answer} {what}, so it cannot be a shadow");
                 return Err(ApiError::new(Reason::Invalid, message));
             }
+
             let mut writes = Vec::new();
             match this.spec.mode {
                 Mode::Active => {
@@ -149,6 +150,7 @@ impl Plugins {
                     writes.extend(others.filter_map(|other| other.with_mode(Mode::Standby)));
                 }
             }
+
             let message = format!("it shadows the active plugin in the slot \"{}\"", this.spec.slot);
             Ok(Change {
                 writes,

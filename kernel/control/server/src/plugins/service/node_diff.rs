@@ -36,6 +36,7 @@ impl Plugins {
     ) -> Result<PluginDiff, ApiError> {
         let (active, active_digest) = active_of(state, spec).unwrap_or_default();
         let nodes = self.nodes.each_node(&request.node)?;
+
         let most = match request.most as usize {
             0 => MAX_ENTRIES_PER_NODE,
             most => most,
@@ -46,6 +47,7 @@ impl Plugins {
             spec: serde_json::to_string(spec).map_err(|error| ApiError::internal(error.to_string()))?,
             most: u32::try_from(most).unwrap_or(u32::MAX),
         };
+
         let answers = stream::iter(nodes).map(|(name, node)| {
             let ask = ask.clone();
             async move {
@@ -59,6 +61,7 @@ impl Plugins {
         });
         let mut nodes: Vec<NodeDiff> = answers.buffer_unordered(MAX_CONCURRENT).collect().await;
         nodes.sort_by(|one, other| one.node.cmp(&other.node));
+
         Ok(PluginDiff {
             world: spec.world.to_string(),
             slot: spec.slot.clone(),

@@ -287,6 +287,7 @@ impl PluginSupervisor {
         let policy_loop = self.policy_loop(slot);
         let replica = self.replica.clone();
         let registry = self.registry.clone();
+
         let handler = match world {
             World::Scheduler => {
                 let events = self.events.of(slot);
@@ -313,6 +314,7 @@ impl PluginSupervisor {
             }
             _ => return sampan_tasks::supervision::fail(format!("the world {world} has no loop")),
         };
+
         if let Some(stepped) = &mut self.stepped {
             return stepped.push(handler);
         }
