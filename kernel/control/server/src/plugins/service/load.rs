@@ -175,7 +175,7 @@ impl Plugins {
         features::require_world(&self.replica.snapshot(), tried.spec.world)?;
 
         tried.status.image_digest.clone_from(&sent.image_digest);
-        let (object, before) = self.store(&key, &sent, &tried).await?;
+        let (object, before) = self.store_upload(&key, &sent, &tried).await?;
 
         self.events
             .normal(&key, "PluginLoaded", &format!("loaded {}", tried.spec.digest));
@@ -190,7 +190,7 @@ impl Plugins {
     }
 
     /// Stores the bytes and the object of a tested plugin. Returns the object, and the one that it has replaced.
-    async fn store(
+    async fn store_upload(
         &self,
         key: &Key,
         sent: &Sent,
