@@ -262,17 +262,15 @@ impl Membership {
 fn check_address(address: &str, known: &[Peer]) -> Result<(), ApiError> {
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
     if host.is_empty() || port.parse::<u16>().map_or(true, |port| port == 0) {
-        let message = format!(
-            "\"{}\" is not an address that other servers can reach: give HOST:PORT with --advertise",
-            address
-        );
+        let message =
+            format!("\"{address}\" is not an address that other servers can reach: give HOST:PORT with --advertise");
         return Err(ApiError::bad_request(message));
     }
 
     if let Some(other) = known.iter().find(|peer| !is_better(address, &peer.address)) {
         let message = format!(
-            "other servers, such as \"{}\" at {}, cannot reach {}: give an address with --listen or --advertise",
-            other.name, other.address, address
+            "other servers, such as \"{}\" at {}, cannot reach {address}: give an address with --listen or --advertise",
+            other.name, other.address
         );
         return Err(ApiError::bad_request(message));
     }

@@ -1,4 +1,4 @@
-//! What the servers report of themselves: the gRPC service `Cluster`, their status, their metrics and their clocks.
+//! The gRPC service `Cluster`, with the status, the metrics and the clocks of the servers.
 mod disk_usage;
 mod scrape;
 pub mod server_clocks;

@@ -11,6 +11,9 @@ use sampan_api::{
 use sampan_state::Snapshot;
 use std::collections::BTreeSet;
 
+/// The attribute of a volume that says whether its driver keeps the data.
+const ON_DELETE: &str = "onDelete";
+
 pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) -> Vec<Finding> {
     let real = &run.trace.base;
     let mut effects = Vec::new();
@@ -78,7 +81,7 @@ fn erasure(
         || csi.is_set();
 
     if is_discarded(last) && !is_discarded(before) {
-        let is_archived = csi.volume_attributes().get("onDelete") == Some("archive");
+        let is_archived = csi.volume_attributes().get(ON_DELETE) == Some("archive");
         Some(if is_archived {
             "DATA ARCHIVED on its node"
         } else {
