@@ -193,6 +193,33 @@ mod tests {
     use sampan_state::{Command, Store};
     use serde_json::json;
 
+    #[tokio::test(start_paused = true)]
+    async fn a_queued_request_gets_a_seat_that_is_freed_in_time_and_is_rejected_otherwise() {
+        // The level `small` has one seat of 600.
+        let queuing = json!({"queues": 1, "handSize": 1, "queueLengthLimit": 1});
+        let small = json!({"limited": {"nominalConcurrencyShares": 1, "limitResponse": {"queuing": queuing}}});
+        let large = json!({"limited": {"nominalConcurrencyShares": 599}});
+        let levels = [("small", small), ("large", large)].map(|(uid, spec)| (uid.into(), Some(LevelSpec::of(&spec))));
+        let control = FlowControl::default();
+        control.levels.configure(levels.into());
+
+        let level = Arc::from("small");
+        let take = || control.wait_for_seat(&level, 1, ["test", "small"], || 0);
+        let held = take().await.unwrap();
+
+        let began = tokio::time::Instant::now();
+        let refusal = take().await.err().map(|error| error.reason);
+        assert_eq!(refusal, Some(Reason::TooManyRequests));
+        assert_eq!(began.elapsed().as_secs(), MAX_WAIT.as_secs());
+
+        let release = async move {
+            tokio::time::sleep(MAX_WAIT.saturating_sub(Duration::from_secs(1))).await;
+            drop(held);
+        };
+        let (seat, ()) = tokio::join!(take(), release);
+        assert!(seat.is_ok());
+    }
+
     #[test]
     fn only_changed_schemas_are_read_again() {
         let (mut store, control) = (Store::new("test"), FlowControl::default());

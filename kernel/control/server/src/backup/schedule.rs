@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 /// Maximum time between two looks at the clock, which may be set meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(30);
 
-const MIN_RETRY_DELAY: Duration = Duration::from_secs(2);
+pub(super) const MIN_RETRY_DELAY: Duration = Duration::from_secs(2);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 
 /// The default place, in the data directory.

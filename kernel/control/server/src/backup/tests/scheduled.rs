@@ -1,6 +1,6 @@
 //! Scheduled snapshots are due at full intervals, are kept by count, and report their failures.
 use super::*;
-use crate::backup::schedule::{Recipients, SnapshotSchedule, Snapshots, add_metrics, next_due};
+use crate::backup::schedule::{MIN_RETRY_DELAY, Recipients, SnapshotSchedule, Snapshots, add_metrics, next_due};
 use jiff::Timestamp;
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
@@ -82,7 +82,7 @@ async fn the_newest_are_kept_and_other_files_are_left_alone() {
     replica.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_failure_is_reported_until_a_retry_succeeds_and_the_age_outlives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let replica = ReplicaHandle::open(&ReplicaConfig::first_member(&dir.path().join("server"), "lab-1")).unwrap();
@@ -97,7 +97,12 @@ async fn a_failure_is_reported_until_a_retry_succeeds_and_the_age_outlives_a_res
     let mut exposition = sampan_metrics::Exposition::default();
     add_metrics(&mut exposition, Some(&first));
     assert!(exposition.text().contains("\nsampan_snapshot_failed 1\n"));
+
     fs::create_dir(&place).unwrap();
+    // The clock runs again afterwards: a paused one would skip to each timeout while the replica's thread works.
+    tokio::time::pause();
+    tokio::time::advance(MIN_RETRY_DELAY).await;
+    tokio::time::resume();
     test_support::until_async!(first.status().age_seconds.is_some(), within limit, every 20 ms, "no retry");
     assert_eq!(first.status().failure, "");
 
