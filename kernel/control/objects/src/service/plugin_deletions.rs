@@ -18,10 +18,12 @@ pub fn keep_policies(writes: &mut Vec<Write>, state: &Snapshot) -> Result<Option
     if !writes.iter().any(is_deletion) {
         return Ok(None);
     }
+
     let slot = SlotPlugin::all(state, World::Network, NETWORK_POLICY);
     let has_active = slot.iter().any(|plugin| plugin.spec.mode == Mode::Active);
     let deciding_mode = if has_active { Mode::Active } else { Mode::LastGood };
-    let (mut deciding, mut deletes_copy) = (None, false);
+    let mut deciding = None;
+    let mut deletes_copy = false;
     for write in writes.iter_mut().filter(|write| is_deletion(write)) {
         let Some(deleted) = slot.iter().find(|plugin| plugin.key == write.key) else {
             continue;
@@ -35,6 +37,7 @@ pub fn keep_policies(writes: &mut Vec<Write>, state: &Snapshot) -> Result<Option
         }
         deciding = deciding.or((deleted.spec.mode == deciding_mode).then_some(deleted));
     }
+
     let Some(deciding) = deciding else { return Ok(None) };
     let advice = format!(
         "activate another plugin in the slot \"{NETWORK_POLICY}\", or lift all NetworkPolicies with `sampan plugin remove \
@@ -69,6 +72,7 @@ fn copy(deleted: &SlotPlugin, state: &Snapshot) -> Result<Vec<Write>, ApiError> 
     copy.metadata
         .annotations
         .insert("sampan.dev/copy-of".to_owned(), original);
+
     let key = Key::new(plugin::RESOURCE, "", KEPT_NETWORK_POLICY);
     let operations = match state.get(&key) {
         Some(earlier) => {

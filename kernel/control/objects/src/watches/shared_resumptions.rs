@@ -43,13 +43,15 @@ impl SharedResumptions {
         digest: u64,
         compute: impl FnOnce() -> Result<Changes, ApiError>,
     ) -> Result<(Changes, Vec<Arc<Event>>), ApiError> {
-        let (state, revision) = (&start.state, start.state.revision());
+        let state = &start.state;
+        let revision = start.state.revision();
         let is_costly = |filter: &Arc<Filter>| {
             filter.selection.namespace.is_empty() && state.changed_at(&filter.selection.resource) > 0
         };
         let Some(filter) = start.shared.clone().filter(is_costly) else {
             return Ok((compute()?, Vec::new()));
         };
+
         let key = (Arc::as_ptr(&filter).addr(), from, digest);
         let known = self.0.lock().get(&key).cloned();
         if let Some(known) = known
@@ -58,6 +60,7 @@ impl SharedResumptions {
         {
             return Ok((known.changes, events));
         }
+
         let changes = compute()?;
         let difference = Difference {
             _filter: filter,
@@ -65,6 +68,7 @@ impl SharedResumptions {
             bytes: changes.iter().map(|change| change.item.bytes).sum(),
             changes: changes.clone(),
         };
+
         let mut all = self.0.lock();
         if all.len() >= MAX_ENTRIES || all.values().map(|one| one.bytes).sum::<usize>() > MAX_BYTES {
             all.clear();

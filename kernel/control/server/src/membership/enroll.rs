@@ -1,7 +1,7 @@
 //! Joins a machine to a cluster. It trusts only the authority that its token names, requests a certificate, and stores the
 //! result. `enrolled.json` is written last, so an interrupted join is simply repeated.
 use crate::{
-    cluster_object::Build,
+    own_objects::cluster_object::Build,
     token::{Role, Token},
 };
 use rustls::pki_types::ServerName;
@@ -176,7 +176,8 @@ pub fn authority_file(dir: &Path) -> PathBuf {
 /// I/O, or if there are none.
 pub fn node_identity(dir: &Path) -> Result<(String, KeyPair), EnrollError> {
     let missing = || io::Error::from(io::ErrorKind::NotFound);
-    let (authority, own) = (dir.join(AUTHORITY_FILE), node_file(dir));
+    let authority = dir.join(AUTHORITY_FILE);
+    let own = node_file(dir);
     let ca_pem = read_small(&authority, MAX_FILE).and_then(|text| text.ok_or_else(missing));
     let pair = read_pair(&own).and_then(|pair| pair.ok_or_else(missing));
     Ok((ca_pem.map_err(io_error(&authority))?, pair.map_err(io_error(&own))?))
@@ -231,7 +232,8 @@ impl Admission {
     pub fn store(self, dir: &Path, server: &Path) -> Result<Enrolled, EnrollError> {
         match &self.secret {
             Secret::Node(pair) => {
-                let (authority, own) = (dir.join(AUTHORITY_FILE), node_file(dir));
+                let authority = dir.join(AUTHORITY_FILE);
+                let own = node_file(dir);
                 write_private(&authority, self.ca_pem.as_bytes()).map_err(io_error(&authority))?;
                 write_pair(&own, pair).map_err(io_error(&own))?;
             }
@@ -254,6 +256,7 @@ pub async fn request_admission(ask: &Enroll, earlier: Option<&KeyPair>) -> Resul
     let ca_pem = pinned_authority(ask).await?;
     let request = Request::new()?;
     let welcome = call(ask, &ca_pem, request.csr_pem.clone(), earlier).await?;
+
     let enrolled = Enrolled {
         role: ask.role.as_str().to_owned(),
         name: ask.name.clone(),
@@ -277,6 +280,7 @@ pub async fn request_admission(ask: &Enroll, earlier: Option<&KeyPair>) -> Resul
         listen: ask.listen.clone(),
         advertise: ask.advertise.clone(),
     };
+
     let secret = match ask.role {
         Role::Node => Secret::Node(request.answered(welcome.cert_pem)),
         Role::Server => Secret::Server(welcome.ca_key_pem, welcome.keys),
@@ -308,12 +312,14 @@ async fn call(
             reason: sampan_tls::origin(&error),
         },
     };
+
     let dialer = Dialer::of_nobody(ca_pem, Tcp(address()), SERVERS_HOST)?;
     let endpoint = Endpoint::from_shared(format!("http://{}", ask.address))
         .map_err(away)?
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(JOIN_TIMEOUT);
     let channel = grpc::Connector::new(dialer).connect(&endpoint).await.map_err(away)?;
+
     let signature = earlier.and_then(|pair| pki::possession::prove(pair, &csr_pem));
     let request = JoinRequest {
         token: ask.token.reveal(),
@@ -328,6 +334,7 @@ async fn call(
         earlier_cert_pem: earlier.map(|pair| pair.cert_pem.clone()).unwrap_or_default(),
         earlier_signature: signature.unwrap_or_default().into(),
     };
+
     let answer = MembershipClient::new(channel).join(request).await;
     match answer {
         Ok(welcome) => Ok(welcome.into_inner()),

@@ -1,16 +1,19 @@
-//! The members of the cluster: how machines join (`enroll`, `token`), what each server reports of itself (`status`), which
-//! ones serve clients (`availability`), how one learns that it was removed (`removal`), and how one is made the leader
-//! (`leadership`). Their gRPC calls are in `api_server`: `join`, `membership`, `removed` and `status`.
+//! The members of the cluster: how machines join (`token`, `enroll` on the machine, `join` on a server), what each server
+//! reports of itself (`status`), which ones serve clients (`availability`), how one learns that it was removed (`removal`), and
+//! how one is made the leader (`leadership`). Their gRPC calls are in `service`.
 //!
 //! This file changes Raft's members until they match the Member objects, one step at a time. A new server becomes a
 //! learner and, once it has caught up, a voter; one whose object is gone is removed, the leader itself only after it has
 //! transferred leadership. Each step is decided on the current state, so any new leader can continue.
 pub mod availability;
 pub mod enroll;
+pub mod join;
 pub mod leadership;
 pub mod pod_range;
+pub mod refusing_listener;
 pub mod removal;
 pub mod returning;
+pub mod service;
 pub mod status;
 pub mod token;
 
@@ -61,6 +64,7 @@ pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<MembershipSt
     let named = |id: &u64| wanted.iter().any(|peer| peer.id == *id);
     let voters = &status.voters;
     let is_in = |id: &u64| voters.contains(id) || status.learners.contains(id);
+
     if let Some(gone) = status.learners.iter().find(|id| !named(id)) {
         return Some(MembershipStep::Remove(*gone));
     }
@@ -70,6 +74,7 @@ pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<MembershipSt
     if let Some(new) = wanted.iter().find(|peer| !is_in(&peer.id)) {
         return Some(MembershipStep::Learn(new.id));
     }
+
     let progress = |id: u64| status.progress.iter().find(|progress| progress.member == id);
     let rising = |id: &&u64| wanted.iter().any(|peer| peer.id == **id && !peer.standby);
     for learner in status.learners.iter().filter(rising) {
@@ -79,6 +84,7 @@ pub fn next_step(wanted: &[Peer], status: &ReplicaStatus) -> Option<MembershipSt
             return Some(MembershipStep::Promote(*learner));
         }
     }
+
     if !named(&own) && voters.contains(&own) {
         return Some(
             status
@@ -115,6 +121,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peer
             peers.book().replace(wanted.clone());
             known = Some(wanted.clone());
         }
+
         let term = *leading.borrow_and_update();
         let step = match term {
             // A state without members is that of an older version, or not initialised: nobody is removed.
@@ -128,6 +135,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peer
         if let Some(step) = &step {
             apply_step(&replica, step).await;
         }
+
         let pause = async {
             match step {
                 None if risen => changed(&replica, state).await,

@@ -1,6 +1,6 @@
 //! Detects that this server was removed from its cluster, or that its build is too old. It must not answer from its state
 //! then.
-use crate::{StartError, cluster_object::Build};
+use crate::{StartError, own_objects::cluster_object::Build};
 use sampan_auth::pki::PkiError;
 use sampan_replica::{
     ReplicaHandle,
@@ -35,10 +35,12 @@ pub async fn wait_until_removed(
     let mut was_named = false;
     let mut noted = 0;
     loop {
-        let (state, status) = (replica.snapshot(), replica.status());
+        let state = replica.snapshot();
+        let status = replica.status();
         if let Err(error) = build.check(&state) {
             return Some(error.message);
         }
+
         let level = features::in_force(&state);
         if noted != level {
             match write_private(&data.join(FILE), level.to_string().as_bytes()) {
@@ -47,12 +49,14 @@ pub async fn wait_until_removed(
                 Err(error) => tracing::debug!(%error, "cannot record the feature level"),
             }
         }
+
         let named = member(&state, own.member).is_some();
         let others = !members(&state).is_empty();
         if was_named && !named && others {
             return Some(taken_out(&own.name, "according to its own state"));
         }
         was_named |= named;
+
         let leads = status.leader == own.member;
         let is_leader_silent = status.leader == 0 || peers.silence(status.leader) > LEADER_TIMEOUT;
         let look = async {

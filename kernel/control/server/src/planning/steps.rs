@@ -1,6 +1,6 @@
 //! Makes the steps of a change in a fork, through the server's own write path and with the caller's rights.
 use super::{budget::Budget, fork::ForkedServer};
-use crate::api_server::plugins::activation;
+use crate::plugins::service::activation;
 use futures::FutureExt;
 use sampan_api::{
     ApiError, Key, Operation, Plan, Reason, Revision, Write, rbac,
@@ -102,6 +102,7 @@ impl Steps {
         };
         let deleted = deletion.and_then(|request| request.key.as_ref()).map(Key::from);
         let is_eviction = deletion.is_some_and(|request| request.evict);
+
         let mut concluded = rpc::StepResult::default();
         match (result, deleted) {
             (Ok(response), deleted) => {
@@ -140,6 +141,7 @@ impl Steps {
             }
             (Err(error), _) => concluded.failure = Some((&error).into()),
         }
+
         match self.results.get_mut(index) {
             Some(earlier) => *earlier = concluded,
             None => self.results.push(concluded),
@@ -199,6 +201,7 @@ async fn make(
             ));
         }
     };
+
     let outcome = if writes.is_empty() {
         Outcome::Unchanged
     } else {

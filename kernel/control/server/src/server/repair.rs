@@ -55,7 +55,8 @@ pub async fn record_members(replica: ReplicaHandle, own: u64, data: PathBuf, clo
             let current = members(&state);
             if current != recorded {
                 let listed = own_id::list(&current, own);
-                let (path, text) = (data.join(MEMBERS), json!(listed).to_string());
+                let path = data.join(MEMBERS);
+                let text = json!(listed).to_string();
                 let written = sampan_tasks::spawn_blocking(move || write_private(&path, text.as_bytes())).await;
                 if !matches!(written, Ok(Ok(()))) {
                     tracing::debug!(?written, "cannot record the members");
@@ -125,7 +126,8 @@ fn continue_with(mut salvage: Salvage, own: &ReplicaConfig, lock: &Lock, damage:
     let lost_entries = salvage.lost_entries;
     skip_used_revisions(&mut salvage.store, &mut salvage.header, clock::now_as_revision());
     let kept = replace_state(own, lock, &salvage.header, &salvage.store)?;
-    let (kept, revision) = (kept.display(), salvage.header.revision);
+    let kept = kept.display();
+    let revision = salvage.header.revision;
     tracing::warn!(
         lost_entries,
         revision,
@@ -183,10 +185,12 @@ impl PendingRepair {
         require_authority(&own.dir)?;
         let authority = Authority::open_in(&sampan_auth::keys::KeyFiles::new(&own.dir, own.keys.clone()), "")?;
         let credentials = Credentials::new(&authority.ca_pem(), &authority.issue_recovery()?)?;
+
         let next = own.dir.join(NEXT_ID);
         let failed = |source| StartError::io(&next, source);
         // Joins draw ids of 32 bits, so these never meet one of theirs.
         let id = read_id(&next)?.unwrap_or_else(|| (1 << 32) + u64::from(rand::random::<u32>()));
+
         let mut failures = Vec::new();
         for peer in others {
             let fetched = match find_member(peer, &credentials, [own.member, id]).await {
@@ -197,6 +201,7 @@ impl PendingRepair {
                 }
                 Err(error) => Err(error),
             };
+
             match fetched {
                 Ok((store, header)) => {
                     let kept = replace_state(own, lock, &header, &store)?;
@@ -208,7 +213,9 @@ impl PendingRepair {
                     renamed
                         .and_then(|()| fs::File::open(&own.dir)?.sync_all())
                         .map_err(failed)?;
-                    let (name, kept) = (&peer.name, kept.display());
+
+                    let name = &peer.name;
+                    let kept = kept.display();
                     tracing::warn!("{damage}: repaired from server \"{name}\". The old files are in {kept}");
                     return Ok(Attempt::Repaired(id));
                 }

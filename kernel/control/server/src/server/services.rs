@@ -1,29 +1,26 @@
 //! Creates the gRPC services, and gives each the parts of the server that it needs.
 use super::{ServerConfig, shutdown::Lifecycle};
 use crate::{
-    api_server::{
-        NodeLiveness, Services,
-        aggregation::{self, Extensions},
-        certificates::{Certificates, OwnCertificateService},
-        cluster::Cluster,
-        image_sources::ImageSources,
-        join, keep_time,
-        keys::Keys,
-        membership::Membership,
-        nodes::Nodes,
-        plugins::{PluginWriter, Plugins, follow_plugins},
-        runtime::Runtime,
-        status::ServerStatus,
-        tunnels::TunnelsService,
-        volumes::{Volumes, move_volumes},
-    },
+    aggregation::{self, Extensions},
+    api_server::Services,
     backup::schedule::Snapshots,
-    controller_api::ControllerApi,
+    credentials::{
+        certificates::{Certificates, OwnCertificateService},
+        keys::Keys,
+    },
     history::History,
     loops::{flow_control, retention},
-    node_clients::NodeClients,
+    membership::{join, service::Membership},
+    node_clients::{NodeClients, tunnels::TunnelsService},
+    nodes::{image_sources::ImageSources, runtime::Runtime, service::Nodes},
     planning::{Blueprint, Planning},
-    plugin_supervisor::Policies,
+    plugins::{
+        controller_api::ControllerApi,
+        service::{PluginWriter, Plugins, follow_plugins},
+        supervisor::Policies,
+    },
+    status::{server_clocks::keep_time, servers::ServerStatus, service::Cluster},
+    volumes::{mover::move_volumes, service::Volumes},
 };
 use sampan_admission::Admission;
 use sampan_api::rpc::{history_server::HistoryServer, planning_server::PlanningServer};
@@ -36,7 +33,7 @@ use sampan_auth::{
     rotation::Follower,
 };
 use sampan_objects::{
-    Discovery, Kinds, Objects, PeersService, Reader, Writer, api_services::ExtensionResources,
+    Discovery, Kinds, NodeLiveness, Objects, PeersService, Reader, Writer, api_services::ExtensionResources,
     authentication::Authentication, watches::Watches,
 };
 use sampan_plugin_host::EventRecorder;
@@ -108,52 +105,17 @@ impl Parts<'_> {
             further,
             objects: Arc::new(self.objects(resources.clone())),
             cluster: self.cluster(),
-            runtime: Runtime {
-                replica: self.replica.clone(),
-                nodes: self.nodes.clone(),
-                admission: self.admission.clone(),
-                closing: self.lifecycle.closing.clone(),
-            },
+            runtime: self.runtime(),
             extensions: Extensions {
                 replica: self.replica.clone(),
                 webhooks: self.admission.webhooks.clone(),
                 resources,
                 serving: self.lifecycle.serving.clone(),
             },
-            membership: Membership {
-                cluster_name: self.config.cluster_name.clone(),
-                replica: self.replica.clone(),
-                peers: self.peers.clone(),
-                authority: self.authority.clone(),
-                precompiled: self.engine.precompiled(),
-                keys: self.keys.clone(),
-                nodes: self.nodes.clone(),
-                join_turns: Semaphore::new(join::MAX_CONCURRENT),
-                deciding_join: Default::default(),
-            },
-            certificates: Certificates {
-                cluster_name: self.config.cluster_name.clone(),
-                replica: self.replica.clone(),
-                peers: self.peers.clone(),
-                nodes: self.nodes.clone(),
-                authority: self.authority.clone(),
-                keys: self.keys.clone(),
-                own: self.certificate.clone(),
-            },
-            peers: PeersService {
-                peers: self.peers.clone(),
-                replica: self.replica.clone(),
-                liveness: self.liveness.clone(),
-                closing: self.lifecycle.closing.clone(),
-            },
-            nodes: Nodes {
-                replica: self.replica.clone(),
-                peers: self.peers.clone(),
-                liveness: self.liveness.clone(),
-                admission: self.admission.clone(),
-                events: self.events.clone(),
-                serving: self.lifecycle.serving.clone(),
-            },
+            membership: self.membership(),
+            certificates: self.certificates(),
+            peers: self.peer_service(),
+            nodes: self.node_service(),
             tunnels: TunnelsService {
                 tunnels: self.nodes.tunnels.clone(),
                 serving: self.lifecycle.serving.clone(),
@@ -172,10 +134,13 @@ impl Parts<'_> {
 
     /// Starts the loops that work with the state of a service. They run until the server closes.
     pub fn spawn_service_loops(&self, services: &Services, steps: &Authentication) -> Vec<JoinHandle<()>> {
-        let (replica, closing) = (|| self.replica.clone(), || self.lifecycle.closing.clone());
-        let (generation, data) = (self.authority.generation.clone(), self.config.data.clone());
+        let replica = || self.replica.clone();
+        let closing = || self.lifecycle.closing.clone();
+        let generation = self.authority.generation.clone();
+        let data = self.config.data.clone();
         let snapshots = services.cluster.status.snapshots.clone();
         let audit = steps.audit.as_ref().map(|log| log.status.clone());
+
         let mut tasks = vec![
             spawn_loop(audit.unwrap_or_default().report(replica(), closing())),
             spawn_loop(revocation::enforce(
@@ -236,6 +201,61 @@ impl Parts<'_> {
         }
     }
 
+    fn runtime(&self) -> Runtime {
+        Runtime {
+            replica: self.replica.clone(),
+            nodes: self.nodes.clone(),
+            admission: self.admission.clone(),
+            closing: self.lifecycle.closing.clone(),
+        }
+    }
+
+    fn membership(&self) -> Membership {
+        Membership {
+            cluster_name: self.config.cluster_name.clone(),
+            replica: self.replica.clone(),
+            peers: self.peers.clone(),
+            authority: self.authority.clone(),
+            precompiled: self.engine.precompiled(),
+            keys: self.keys.clone(),
+            nodes: self.nodes.clone(),
+            join_turns: Semaphore::new(join::MAX_CONCURRENT),
+            deciding_join: Default::default(),
+        }
+    }
+
+    fn certificates(&self) -> Certificates {
+        Certificates {
+            cluster_name: self.config.cluster_name.clone(),
+            replica: self.replica.clone(),
+            peers: self.peers.clone(),
+            nodes: self.nodes.clone(),
+            authority: self.authority.clone(),
+            keys: self.keys.clone(),
+            own: self.certificate.clone(),
+        }
+    }
+
+    fn peer_service(&self) -> PeersService {
+        PeersService {
+            peers: self.peers.clone(),
+            replica: self.replica.clone(),
+            liveness: self.liveness.clone(),
+            closing: self.lifecycle.closing.clone(),
+        }
+    }
+
+    fn node_service(&self) -> Nodes {
+        Nodes {
+            replica: self.replica.clone(),
+            peers: self.peers.clone(),
+            liveness: self.liveness.clone(),
+            admission: self.admission.clone(),
+            events: self.events.clone(),
+            serving: self.lifecycle.serving.clone(),
+        }
+    }
+
     fn rotation(&self) -> Follower {
         Follower {
             replica: self.replica.clone(),
@@ -267,7 +287,8 @@ impl Parts<'_> {
     }
 
     fn cluster(&self) -> Cluster {
-        let (files, cluster_name) = (self.authority.files(), &self.config.cluster_name);
+        let files = self.authority.files();
+        let cluster_name = &self.config.cluster_name;
         let snapshots = |schedule| Snapshots::new(schedule, files.clone(), cluster_name, self.peers.own());
         Cluster {
             replica: self.replica.clone(),

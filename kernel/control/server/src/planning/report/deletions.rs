@@ -42,6 +42,7 @@ fn doomed(run: &Simulation<'_>, state: &Snapshot) -> BTreeSet<Key> {
             .keys()
             .filter_map(|key| Some((key.clone(), state.get(key)?))),
     );
+
     let mut doomed = BTreeSet::new();
     while let Some((key, object)) = candidates.pop() {
         let is_going = |owner: &OwnerReference| {
@@ -50,7 +51,8 @@ fn doomed(run: &Simulation<'_>, state: &Snapshot) -> BTreeSet<Key> {
                 doomed.contains(&key) || state.get(&key).is_some_and(|owner| takes_dependents(&owner))
             })
         };
-        let (owners, meta) = (&object.metadata.owner_references, &object.metadata);
+        let owners = &object.metadata.owner_references;
+        let meta = &object.metadata;
         let is_real = run.trace.real(&key, &object).is_some();
         if is_real
             && meta.deletion_timestamp.is_none()
@@ -84,7 +86,8 @@ pub fn root(key: &Key, deleted: &BTreeSet<Key>, real: &Snapshot) -> Option<Key> 
 }
 
 pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) -> Vec<Finding> {
-    let (real, mut effects) = (&run.trace.base, Vec::new());
+    let real = &run.trace.base;
+    let mut effects = Vec::new();
     // The effects on workloads tell of the pods, and those on Services of their slices.
     for key in deleted
         .iter()
@@ -101,6 +104,7 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
             );
             continue;
         }
+
         let root = root(key, deleted, real);
         let what = match (&root, origin) {
             (Some(root), _) => format!("deleted, with {}", named(root)),

@@ -24,7 +24,8 @@ struct Pods {
 }
 
 pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMap<Key, rpc::WorkloadCounts>) {
-    let (mut effects, mut all_counts) = (Vec::new(), BTreeMap::new());
+    let mut effects = Vec::new();
+    let mut all_counts = BTreeMap::new();
     for (key, pods) in gather(run, state) {
         let count =
             |pods: &[Pod], which: fn(&Object) -> bool| pods.iter().filter(|(_, pod)| which(pod)).map(|_| 1).sum();
@@ -38,6 +39,7 @@ pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMa
             ready_after: count(&pods.after, workloads::is_ready),
             least_ready: u32::try_from(i64::from(ready_before) + least).unwrap_or(0),
         };
+
         let workload = Workload {
             key: &key,
             pods,
@@ -63,12 +65,14 @@ pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMa
 
 /// Returns the workloads whose pods change or are refused.
 fn gather(run: &Simulation<'_>, state: &Snapshot) -> BTreeMap<Key, Pods> {
-    let (trace, states) = (&run.trace, [&run.trace.base, state]);
+    let trace = &run.trace;
+    let states = [&run.trace.base, state];
     let mut all: BTreeMap<Key, Pods> = trace
         .ready_pods
         .keys()
         .map(|key| (key.clone(), Pods::default()))
         .collect();
+
     let workload_of = |key: &Key| Some(workloads::of(key, &*state.get(key)?, states));
     for ((key, reason), message) in &trace.messages {
         let is_refused = reason == "FailedCreate" && run.server.policies.fails_on(key);
@@ -83,11 +87,13 @@ fn gather(run: &Simulation<'_>, state: &Snapshot) -> BTreeMap<Key, Pods> {
             why.clone_from(&blocked.why);
         }
     }
+
     // The pods of a workload without a namespace may be anywhere.
     let mut namespaces: BTreeSet<Arc<str>> = all.keys().map(|key| key.namespace.clone()).collect();
     if namespaces.contains("") {
         namespaces = BTreeSet::from(["".into()]);
     }
+
     let mut by_owner: HashMap<String, Key> = HashMap::new();
     for (namespace, is_after) in namespaces
         .iter()
@@ -139,8 +145,10 @@ impl Workload<'_> {
             .map(|(_, pod)| pod.metadata.uid.as_str())
             .collect();
         let is_new = |(_, pod): &&Pod| !existing.contains(&*pod.metadata.uid) && workloads::is_running(pod);
-        let (created, removed) = (self.pods.after.iter().filter(is_new).count(), names(self.removed()));
+        let created = self.pods.after.iter().filter(is_new).count();
+        let removed = names(self.removed());
         let replaced = created.min(removed.len());
+
         let was_unbound: HashSet<&Key> = self
             .pods
             .before
@@ -153,6 +161,7 @@ impl Workload<'_> {
             .after
             .iter()
             .filter(|(key, pod)| was_unbound.contains(key) && node_of(pod).is_some());
+
         let parts = [
             (replaced, "replaced"),
             (created - replaced, "created"),
@@ -163,10 +172,12 @@ impl Workload<'_> {
         let mut parts: Vec<String> = parts
             .map(|(count, verb)| format!("{} {verb}", count_pods(count)))
             .collect();
+
         let counts = &self.counts;
         if counts.least_ready == 0 && counts.ready_before > 0 && counts.ready_after > 0 {
             parts.push("none ready for a while".to_owned());
         }
+
         if self.key.resource == "pods" && created == 0 && !removed.is_empty() {
             return self.loss_of_single_pod();
         }
@@ -236,7 +247,8 @@ impl Workload<'_> {
                 .map(|claim| claim.key)
                 .collect()
         };
-        let (before, after) = (claims(&self.pods.before), claims(&self.pods.after));
+        let before = claims(&self.pods.before);
+        let after = claims(&self.pods.after);
         let is_replaced = after.iter().any(|claim| self.run.trace.base.get(claim).is_none());
         let stays = |claim: &&Key| {
             self.state.get(claim).is_some_and(|claim| {
