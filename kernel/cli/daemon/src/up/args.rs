@@ -1,16 +1,15 @@
 //! Flags of `up`, which `join` also has.
 use super::{
-    Settings,
-    access::AccessArgs,
-    data_dir, ingress_addresses,
+    Settings, data_dir,
+    flags::{
+        access::AccessArgs, registration::RegistrationArgs, registry_auth::RegistryAuthArgs, resources::ResourceArgs,
+        shutdown::ShutdownArgs,
+    },
+    ingress_addresses,
     kube_api_flag::KubeApi,
     plugin_images::read_keys,
     ranges,
-    registration::RegistrationArgs,
-    registry_auth::RegistryAuthArgs,
-    resources::ResourceArgs,
     saved_flags::{Remembered, SavedFlags},
-    shutdown::ShutdownArgs,
     snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;

@@ -1,5 +1,4 @@
 //! `up`: runs a server and a node in this process, in the foreground, until SIGINT or SIGTERM.
-mod access;
 mod addresses;
 mod args;
 mod authentication;
@@ -10,6 +9,7 @@ mod context;
 mod data_dir;
 mod document;
 pub(crate) mod encryption_key;
+mod flags;
 mod full_disk;
 mod ingress_addresses;
 mod join;
@@ -25,16 +25,12 @@ mod purge;
 mod quorum;
 mod ranges;
 mod readiness;
-mod registration;
-mod registry_auth;
 mod rejoin;
 pub mod remembered;
 pub mod removed_flags;
-mod resources;
 mod saved_flags;
 mod servers;
 mod settings;
-mod shutdown;
 mod snapshots;
 mod stop;
 

@@ -1,5 +1,5 @@
 //! The flags of a server for its audit log and traces, for the issuer of its tokens, and for OpenID Connect providers.
-use super::{
+use crate::up::{
     authentication::Authentication,
     document::{parse_one, read_text},
 };
