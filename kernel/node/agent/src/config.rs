@@ -1,13 +1,13 @@
 //! Configuration of an agent.
 use crate::{
-    pod::{resource_config::ResourceConfig, sysctls::SysctlPattern},
+    pod::resource_config::ResourceConfig,
     pressure::PressureConfig,
+    settings::{PodSettings, RegistrySettings},
 };
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
 use sampan_api::ingress_limits::IngressLimits;
 use sampan_network::{
-    DataPlaneProgram, IngressAddresses, NetworkConfig,
-    dns::IpNet,
+    DataPlaneProgram, IngressAddresses, IngressSettings, NetworkConfig,
     interfaces::{PodCidr, SharedVethPair},
 };
 use sampan_pod_lifecycle::shutdown::ShutdownPeriods;
@@ -66,15 +66,7 @@ pub struct AgentConfig {
     pub ranges: ClusterRanges,
     /// Runs without root: Wasm workloads only, on loopback addresses.
     pub rootless: bool,
-    /// Registries, as `host:port`, that are accessed without TLS.
-    pub insecure_registries: Vec<String>,
-    /// Mirrors of registries, in the order in which they are asked.
-    pub registry_mirrors: Vec<sampan_images::Mirror>,
-    /// PEM files of authorities that are trusted for registries, besides the system's.
-    pub registry_ca: Vec<PathBuf>,
-    /// The node's own credentials for registries.
-    pub registry_auth: sampan_images::Auth,
-    pub image_verification: sampan_images::Verification,
+    pub registries: RegistrySettings,
     /// Address for the control plane's requests, such as logs and images. Port 0: any.
     pub listen: SocketAddr,
     /// The address in the `Node` object. `None`: that of `listen`, or the one from which the server is reached.
@@ -83,17 +75,10 @@ pub struct AgentConfig {
     pub overlay: SocketAddr,
     /// Addresses for Ingresses.
     pub ingress: IngressAddresses,
-    /// Ranges of the machine's further addresses for Ingresses. Empty: all.
-    pub ingress_ranges: Vec<IpNet>,
+    pub ingress_settings: IngressSettings,
     /// The limits that the cluster sets for Ingresses. The agent updates them, and clones share them.
     pub ingress_limits: watch::Sender<IngressLimits>,
     pub registration: Registration,
-    /// Proxies in front of the ingress, which may name the client of a request.
-    pub trusted_proxies: Vec<IpNet>,
-    /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
-    pub proxy_protocol_senders: Vec<IpNet>,
-    /// The file that the ingress appends a line to for each request.
-    pub access_log: Option<PathBuf>,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
     pub metrics: Option<SocketAddr>,
     pub tracer: sampan_traces::Tracer,
@@ -103,14 +88,9 @@ pub struct AgentConfig {
     pub api: Vec<SocketAddr>,
     /// Most pods on this node. The address range may allow fewer.
     pub max_pods: u32,
-    /// Number of users and of groups in each new user namespace.
-    pub ids_per_pod: u32,
-    /// The sysctls that pods may set besides the safe ones.
-    pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    pub pods: PodSettings,
     /// Longest delay before the restart of a container, if less than five minutes.
     pub max_restart_delay: Option<Duration>,
-    /// Most processes and threads of each new pod.
-    pub pod_max_pids: Option<u32>,
     /// If true, the agent stores the Secrets of pods and the certificates of Ingresses on disk, and reads them when it
     /// starts and reaches no server. If false, it removes the stored ones.
     pub stores_secrets: bool,
@@ -160,30 +140,21 @@ impl AgentConfig {
             pod_cidr: "10.42.0.0/24".to_owned(),
             ranges: ClusterRanges::default(),
             rootless: !rustix::process::geteuid().is_root(),
-            insecure_registries: Vec::new(),
-            registry_mirrors: Vec::new(),
-            registry_ca: Vec::new(),
-            registry_auth: sampan_images::Auth::Anonymous,
-            image_verification: sampan_images::Verification::default(),
+            registries: RegistrySettings::default(),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             address: None,
             overlay: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             ingress: IngressAddresses::default(),
-            ingress_ranges: Vec::new(),
+            ingress_settings: IngressSettings::default(),
             ingress_limits: watch::Sender::default(),
             registration: Registration::default(),
-            trusted_proxies: Vec::new(),
-            proxy_protocol_senders: Vec::new(),
-            access_log: None,
             metrics: None,
             tracer: sampan_traces::Tracer::default(),
             control_plane: false,
             api: Vec::new(),
             max_pods: sampan_api::dual_stack::DEFAULT_MAX_PODS,
-            ids_per_pod: sampan_shim::IDS_PER_POD,
-            allowed_unsafe_sysctls: Vec::new(),
+            pods: PodSettings::default(),
             max_restart_delay: None,
-            pod_max_pids: None,
             stores_secrets: false,
             pressure: PressureConfig::default(),
             resources: ResourceConfig::default(),
@@ -252,12 +223,10 @@ impl AgentConfig {
             ranges: self.ranges,
             overlay: self.overlay,
             ingress: self.ingress.clone(),
-            ingress_ranges: self.ingress_ranges.clone(),
+            ingress_ranges: self.ingress_settings.ranges.clone(),
             ingress_limits: self.ingress_limits.subscribe(),
             is_rootless: self.rootless,
-            trusted_proxies: self.trusted_proxies.clone(),
-            proxy_protocol_senders: self.proxy_protocol_senders.clone(),
-            access_log: self.access_log.clone(),
+            ingress_settings: self.ingress_settings.clone(),
             stores_secrets: self.stores_secrets,
         }
     }

@@ -86,19 +86,10 @@ pub enum NotReady {
 impl Images {
     /// Wraps an image store, with the agent's settings for registries.
     pub fn new(store: Store, config: &AgentConfig) -> Self {
-        let auth = config.registry_auth.clone();
-        let options = PullOptions {
-            mirrors: config.registry_mirrors.clone(),
-            mirror_auth: auth.clone(),
-            auth,
-            extra_ca: config.registry_ca.clone(),
-            plain_http: config.insecure_registries.clone(),
-            ..PullOptions::default()
-        };
         Images {
             store,
-            options: Arc::new(options),
-            verification: Arc::new(config.image_verification.clone()),
+            options: Arc::new(config.registries.pull_options()),
+            verification: Arc::new(config.registries.verification.clone()),
             compiled: CompiledImages::new(config),
             pinned: Arc::new(PinnedCode::new(&config.cache)),
             loads: Arc::default(),

@@ -28,6 +28,7 @@ mod pinned_code;
 mod probing;
 mod runtime;
 mod serve;
+mod settings;
 
 use sampan_pod_lifecycle::{host, pod};
 
@@ -40,3 +41,4 @@ pub use pod::{
 };
 pub use sampan_pod_lifecycle::{pressure, reconcile, shutdown::ShutdownPeriods};
 pub use sampan_shim::{ControllerState, IDS_PER_POD, cgroup_controllers, delegate_cgroups};
+pub use settings::{IdCount, InvalidIdCount, PodSettings, RegistrySettings};

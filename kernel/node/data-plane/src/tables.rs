@@ -121,12 +121,36 @@ pub struct Settings {
     pub dns_addresses: Vec<SocketAddr>,
     /// The port that redirects to HTTPS lead to.
     pub https_port: Option<u16>,
-    /// Proxies in front of the ingress, which may name the client of a request.
+    #[serde(flatten)]
+    pub proxy: ProxySettings,
+}
+
+// The flags of `up` that the proxy reads. The names of the fields are part of the table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
+#[serde(default)]
+pub struct ProxySettings {
+    /// Ranges of proxies in front of the Ingresses, whose X-Forwarded-* headers are passed on
+    #[arg(
+        long = "ingress-trusted-proxies",
+        value_name = "CIDR",
+        value_delimiter = ',',
+        group = "protection"
+    )]
     #[serde(with = "ranges_as_text")]
     pub trusted_proxies: Vec<IpNet>,
-    /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
+    /// Addresses or ranges of load balancers whose connections to Ingresses begin with a header of the PROXY protocol
+    #[arg(long = "ingress-proxy-protocol", value_name = "CIDR", value_delimiter = ',', value_parser = address_or_range)]
     #[serde(with = "ranges_as_text")]
     pub proxy_protocol_senders: Vec<IpNet>,
+}
+
+/// Parses the value of a flag that takes a range or a single address.
+///
+/// # Errors
+/// If it is neither.
+pub fn address_or_range(text: &str) -> Result<IpNet, &'static str> {
+    let range = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse());
+    range.map_err(|_| "expected an address or a range, as in 192.0.2.7 or 192.0.2.0/24")
 }
 
 /// All that a data plane was started with.
@@ -256,4 +280,24 @@ pub enum Endpoints {
     Missing,
     Terminating,
     Ready,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_settings_of_the_proxy_have_the_names_that_other_versions_read() {
+        let row = json!({"mtu": 1500, "trusted_proxies": ["10.0.0.0/8"], "of_a_later_version": 1});
+        let settings = Settings::deserialize(&row).unwrap();
+        assert_eq!(
+            settings.proxy.trusted_proxies,
+            [address_or_range("10.0.0.0/8").unwrap()]
+        );
+
+        let written = json!(settings);
+        assert_eq!(written["trusted_proxies"], row["trusted_proxies"]);
+        assert_eq!(written["proxy_protocol_senders"], json!([]));
+    }
 }

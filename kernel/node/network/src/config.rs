@@ -2,9 +2,15 @@
 use crate::NetworkError;
 use ipnet::IpNet;
 use sampan_api::{dual_stack::ClusterRanges, ingress_limits::IngressLimits};
-use sampan_data_plane::{DataPlane, Program};
+use sampan_data_plane::{
+    DataPlane, Program,
+    tables::{ProxySettings, address_or_range},
+};
 use sampan_sandbox::Compiler;
-use std::{net::SocketAddr, path::PathBuf};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+};
 use tokio::sync::watch;
 
 #[derive(Clone)]
@@ -30,12 +36,7 @@ pub struct NetworkConfig {
     pub ingress_limits: watch::Receiver<IngressLimits>,
     /// Only the ingress runs, for pods at addresses of the loopback.
     pub is_rootless: bool,
-    /// Proxies in front of the ingress, which may name the client of a request.
-    pub trusted_proxies: Vec<IpNet>,
-    /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
-    pub proxy_protocol_senders: Vec<IpNet>,
-    /// The file that the ingress appends a line to for each request.
-    pub access_log: Option<PathBuf>,
+    pub ingress_settings: IngressSettings,
     /// If true, the node stores the certificates and keys of Ingresses on disk. It reads them when it starts and reaches
     /// no server.
     pub stores_secrets: bool,
@@ -47,11 +48,50 @@ impl NetworkConfig {
     /// # Errors
     /// If the file cannot be opened.
     pub fn check_access_log(&self) -> Result<(), NetworkError> {
-        let path = self.access_log.as_deref().filter(|_| self.is_rootless);
+        let path = self.ingress_settings.access_log.as_deref().filter(|_| self.is_rootless);
         path.map(DataPlane::access_log_file)
             .transpose()
             .map(drop)
             .map_err(NetworkError::AccessLog)
+    }
+}
+
+// The flags of `up` for Ingresses.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct IngressSettings {
+    /// Port of the node for HTTP to Ingresses, opened once there is an Ingress; 0 disables it [default: 80, without root 9080]
+    #[arg(long = "ingress-http", value_name = "PORT")]
+    pub http_port: Option<u16>,
+    /// Port of the node for HTTPS to Ingresses; 0 disables it [default: 443, without root 9443]
+    #[arg(long = "ingress-https", value_name = "PORT")]
+    pub https_port: Option<u16>,
+    /// The machine's addresses, or ranges of them, at which Ingresses answer besides the node's own; 0.0.0.0/0 for all of
+    /// IPv4 [default: as at the last start, else all, without root the loopback]
+    #[arg(long = "ingress-addresses", value_name = "CIDR", value_delimiter = ',', value_parser = address_or_range)]
+    #[arg(group = "stored-elsewhere")]
+    pub ranges: Vec<IpNet>,
+    #[command(flatten)]
+    pub proxy: ProxySettings,
+    /// Append a line of JSON to this file for each request to an Ingress or a Gateway
+    #[arg(long = "ingress-access-log", value_name = "FILE")]
+    pub access_log: Option<PathBuf>,
+}
+
+impl IngressSettings {
+    /// Returns the ports for HTTP and HTTPS; 0 disables one.
+    pub fn ports(&self, is_rootless: bool) -> (u16, u16) {
+        let (http, https) = if is_rootless { (9080, 9443) } else { (80, 443) };
+        (self.http_port.unwrap_or(http), self.https_port.unwrap_or(https))
+    }
+
+    /// Returns the addresses on which a node at `address` accepts requests to Ingresses.
+    pub fn addresses(&self, address: IpAddr, is_rootless: bool) -> IngressAddresses {
+        let (http, https) = self.ports(is_rootless);
+        let at = |port: u16| Vec::from_iter((port > 0).then(|| SocketAddr::new(address, port)));
+        IngressAddresses {
+            http: at(http),
+            https: at(https),
+        }
     }
 }
 

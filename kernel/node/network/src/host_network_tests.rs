@@ -29,9 +29,7 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) +
             ingress_ranges: Vec::new(),
             ingress_limits: tokio::sync::watch::Sender::default().subscribe(),
             is_rootless: false,
-            trusted_proxies: Vec::new(),
-            proxy_protocol_senders: Vec::new(),
-            access_log: None,
+            ingress_settings: Default::default(),
             stores_secrets: false,
         };
         let (health, range): (_, PodCidr) = (HealthReporter::default(), "10.42.1.0/24".parse().unwrap());

@@ -43,7 +43,7 @@ pub mod trace;
 mod waking;
 
 pub use addresses::machine::list as machine_addresses;
-pub use config::{IngressAddresses, NetworkConfig};
+pub use config::{IngressAddresses, IngressSettings, NetworkConfig};
 pub use controller::Teardown;
 pub use error::NetworkError;
 pub use health::NetworkHealth;

@@ -151,7 +151,7 @@ impl PreparedNetwork {
         ));
         let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
         let data_plane = &self.data_plane;
-        let access_log = config.access_log.as_deref();
+        let access_log = config.ingress_settings.access_log.as_deref();
         data_plane
             .start_access_log(access_log)
             .map_err(NetworkError::AccessLog)?;
@@ -213,8 +213,7 @@ pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
         domain: CLUSTER_DOMAIN.to_owned(),
         dns_addresses: dns_addresses(range),
         https_port: config.ingress.https.first().map(SocketAddr::port),
-        trusted_proxies: config.trusted_proxies.clone(),
-        proxy_protocol_senders: config.proxy_protocol_senders.clone(),
+        proxy: config.ingress_settings.proxy.clone(),
     }
 }
 

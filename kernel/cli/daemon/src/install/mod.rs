@@ -70,10 +70,10 @@ pub struct InstallArgs {
 
 impl InstallArgs {
     fn check(&self, unit: &Unit, global: &Global) -> Result<()> {
-        if self.up.force_new_cluster {
+        if self.up.server.force_new_cluster {
             bail!("--force-new-cluster cannot be used with `sampan install`: use it once with `sampan up`");
         }
-        if self.up.repair {
+        if self.up.server.repair {
             bail!("--repair cannot be used with `sampan install`: use it once with `sampan up`");
         }
         let of_join = ["token", "token_file", "role", "learner", "rejoin"];
@@ -103,7 +103,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     require_root("install")?;
     let unit = Unit::read()?;
     args.check(&unit, global)?;
-    let path = std::path::absolute(unit.config_file(args.up.config_file.as_deref()))?;
+    let path = std::path::absolute(unit.config_file(args.up.machine.config_file.as_deref()))?;
     let file = configuration(&path, &args.given, &args.ended, global)?;
     let flags = file.flags()?;
     let settings = flags.up.settings()?;

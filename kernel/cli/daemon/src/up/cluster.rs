@@ -78,10 +78,13 @@ impl Cluster {
             .as_ref()
             .filter(|enrolled| enrolled.role == Role::Node.as_str())
         {
-            if settings.force_new_cluster {
+            if settings.server.force_new_cluster {
                 bail!("--force-new-cluster cannot be used on a node: use it on a remaining server");
             }
-            anyhow::ensure!(!settings.repair, "--repair cannot be used on a node, which has no log");
+            anyhow::ensure!(
+                !settings.server.repair,
+                "--repair cannot be used on a node, which has no log"
+            );
             return Self::launch_node(settings, enrolled).await;
         }
         complete_ranges(&mut settings, enrolled.as_ref())?;
@@ -207,7 +210,7 @@ impl Cluster {
         config.address = address;
         match config.address {
             Some(address) => listen_for_others(&mut config, settings, address).await,
-            None => config.ingress = settings.ingress(config.listen.ip()),
+            None => config.ingress = settings.ingress.addresses(config.listen.ip(), settings.rootless),
         }
         ports::start_agent(config, settings).await
     }
@@ -432,7 +435,7 @@ async fn find_address(settings: &mut Settings, enrolled: &Enrolled, servers: &[S
 async fn listen_for_others(config: &mut AgentConfig, settings: &Settings, address: IpAddr) {
     config.listen = addresses::node_listen(address).await;
     config.overlay = SocketAddr::new(config.listen.ip(), OVERLAY_PORT);
-    config.ingress = settings.ingress(config.listen.ip());
+    config.ingress = settings.ingress.addresses(config.listen.ip(), settings.rootless);
 }
 
 /// Returns the access of a new administrator at the local server.

@@ -1,6 +1,6 @@
 //! The configuration file of `up`: a YAML mapping with the names of flags as keys. The file is translated to flags, so both
 //! have the same checks and defaults.
-use super::{UpArgs, removed_flags};
+use super::{UpArgs, args::marked, flags::marks::TAKES_OFF, removed_flags};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, Parser, error::ErrorKind, parser::ValueSource};
 use sampan_manifests::{manifest, yaml};
@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The global flags that affect `up`.
-const GLOBAL_KEYS: [&str; 2] = ["config", "verbose"];
+pub(super) const GLOBAL_KEYS: [&str; 2] = ["config", "verbose"];
 
 /// The flags of `up` that are no keys, with the reasons.
 const NO_KEYS: [(&str, &str); 5] = [
@@ -292,7 +292,7 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
         Value::Number(number) if !number.is_f64() && !takes_path(flag) => Ok(format!("--{key}={number}")),
         Value::Bool(is_set) if takes_bool(flag) => Ok(format!("--{key}={is_set}")),
         // YAML reads the word `off` as false.
-        Value::Bool(false) if matches!(key, "kube-api" | "snapshot-every") => Ok(format!("--{key}=off")),
+        Value::Bool(false) if marked(TAKES_OFF).any(|own| own == key) => Ok(format!("--{key}=off")),
         Value::Number(_) | Value::Bool(_) => bail!("{key}: YAML reads this value as {value}: put it in quotes"),
         Value::Null => bail!("{key} has no value: give one, or remove the key"),
         Value::Array(_) | Value::Object(_) => bail!("{key}: expected a single value"),

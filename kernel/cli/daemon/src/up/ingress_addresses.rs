@@ -1,8 +1,6 @@
-//! Parses `--ingress-addresses`, compares it with the machine's addresses, and says where Ingresses answer.
-use anyhow::{Context, Result};
+//! Compares `--ingress-addresses` with the machine's addresses, and says where Ingresses answer.
 use sampan_agent::AgentConfig;
 use sampan_api::ingress_limits::IngressLimits;
-use sampan_network::dns::IpNet;
 use std::net::IpAddr;
 
 /// The settings that decide where a node's Ingresses answer.
@@ -33,21 +31,15 @@ impl IngressPlaces {
     }
 }
 
-/// Parses a range or a single address.
-pub fn parse(text: &str) -> Result<IpNet> {
-    let range = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse());
-    range
-        .ok()
-        .context("expected an address or a range, as in 192.0.2.7 or 192.0.2.0/24")
-}
-
 /// Returns warnings of ranges without an address, and of published addresses at which Ingresses do not answer.
 pub fn warnings(config: &AgentConfig, machine: &[IpAddr]) -> Vec<String> {
-    let (ranges, mut warnings) = (&config.ingress_ranges, Vec::new());
+    let ranges = &config.ingress_settings.ranges;
     let own = config.ingress.http.first().or(config.ingress.https.first());
     let Some(own) = own.filter(|_| !ranges.is_empty()).map(|own| own.ip()) else {
-        return warnings;
+        return Vec::new();
     };
+
+    let mut warnings = Vec::new();
     for range in ranges {
         if !machine.iter().any(|address| range.contains(address)) {
             warnings.push(format!(
@@ -56,6 +48,7 @@ pub fn warnings(config: &AgentConfig, machine: &[IpAddr]) -> Vec<String> {
             ));
         }
     }
+
     for address in &config.registration.external_addresses {
         let is_own = own == *address || (own.is_unspecified() && address.is_ipv4());
         if machine.contains(address) && !is_own && !ranges.iter().any(|range| range.contains(address)) {
@@ -70,6 +63,7 @@ pub fn warnings(config: &AgentConfig, machine: &[IpAddr]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sampan_data_plane::tables::address_or_range;
     use std::path::PathBuf;
 
     #[test]
@@ -84,7 +78,7 @@ mod tests {
             ("192.0.2.0/24", "192.0.2.7", None),
             ("10.0.0.0/8", "192.0.2.1", Some("no address in 10.0.0.0/8")),
         ] {
-            config.ingress_ranges = vec![parse(range).unwrap()];
+            config.ingress_settings.ranges = vec![address_or_range(range).unwrap()];
             config.registration.external_addresses = vec![external.parse().unwrap()];
             let found = warnings(&config, &machine).concat();
             assert!(

@@ -65,17 +65,17 @@ pub struct JoinFlags {
 impl JoinFlags {
     /// Checks the flags before the first request.
     fn check(&self, up: &UpArgs) -> Result<()> {
-        if !up.pod_cidr.is_empty() {
+        if !up.addresses.pod_cidr.is_empty() {
             bail!(
                 "--pod-cidr cannot be used with `sampan join`: the servers assign a range to each machine that joins"
             );
         }
-        if up.force_new_cluster {
+        if up.server.force_new_cluster {
             bail!(
                 "--force-new-cluster cannot be used with `sampan join`: use it with `sampan up` on a remaining server"
             );
         }
-        if up.repair {
+        if up.server.repair {
             bail!("--repair cannot be used with `sampan join`: use it with `sampan up`");
         }
         if self.learner && matches!(self.role, RoleArg::Node) {
@@ -106,7 +106,7 @@ pub async fn join(args: JoinArgs, global: &Global) -> Result<()> {
     if global.server.is_some() {
         bail!("--server cannot be used with `sampan join`: the server's address is its argument");
     }
-    let stop_pods = args.up.stop_pods;
+    let stop_pods = args.up.pods.stop_pods;
     let settings = enroll_machine(args.address, &args.flags, args.up).await?;
     serve(settings, stop_pods, global).await
 }

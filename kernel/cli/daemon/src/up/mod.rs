@@ -66,7 +66,7 @@ const FORCE_NEW_CLUSTER_WARNING: &str = "--force-new-cluster: this server contin
     with --rejoin. Omit this flag at the next start";
 
 pub async fn run(args: UpArgs, global: &Global) -> Result<()> {
-    let stop_pods = args.stop_pods;
+    let stop_pods = args.pods.stop_pods;
     let settings = args.settings()?;
     if let Some(given) = &global.server {
         servers::replace(&settings.data, given).await?;
@@ -91,7 +91,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     // Fails early if the config file is malformed, which must not be overwritten.
     let contexts = Contexts::load(&config)?;
     lost_data::check(&settings, &contexts).await?;
-    if settings.force_new_cluster {
+    if settings.server.force_new_cluster {
         terminal::warn(FORCE_NEW_CLUSTER_WARNING);
     }
     settings.compiler = compile::in_child_process();

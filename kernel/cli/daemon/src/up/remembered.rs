@@ -1,10 +1,13 @@
 //! The flags of the last start, which hold until the operator gives another value or names them in `--unset`.
 //!
-//! Every flag of `up` is remembered unless this file lists it, so a new flag cannot be dropped by a restart. A key of a
+//! Every flag of `up` is remembered unless it has a mark that says otherwise, so a new flag cannot be dropped by a restart. A key of a
 //! configuration file ends when a start reads a file without it.
 use super::{
+    args::marked,
     config_file::{self, ConfigFile},
-    data_dir, encryption_key, removed_flags,
+    data_dir, encryption_key,
+    flags::marks::{OF_ONE_START, STORED_ELSEWHERE},
+    removed_flags,
     saved_flags::{Remembered, SavedFlags},
 };
 use anyhow::{Result, bail, ensure};
@@ -16,27 +19,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The flags that concern only one process.
-const OF_ONE_START: [&str; 4] = ["config", "data-dir", "stop-pods", "verbose"];
-
-/// The flags whose values the cluster stores, or a field of [`SavedFlags`]. Only another value ends them.
-const STORED_ELSEWHERE: [&str; 14] = [
-    "advertise",
-    "agent-port",
-    "cluster-cidr",
-    "cluster-name",
-    "ingress-addresses",
-    "kube-api",
-    "kubelet-dir",
-    "listen",
-    "log-dir",
-    "max-pods",
-    "name",
-    "pod-cidr",
-    "service-cidr",
-    "store-secrets",
-];
-
 /// The flags that a command line gets from its configuration file and from the last start.
 pub struct StoredFlags {
     of_file: Vec<String>,
@@ -46,8 +28,14 @@ pub struct StoredFlags {
     from_file: BTreeSet<String>,
 }
 
+/// Returns the keys that are not remembered. The global flags concern only one process.
+fn exceptions() -> impl Iterator<Item = &'static str> {
+    let of_one_start = marked(OF_ONE_START).chain(config_file::GLOBAL_KEYS);
+    of_one_start.chain(marked(STORED_ELSEWHERE))
+}
+
 fn is_remembered(key: &str) -> bool {
-    !OF_ONE_START.contains(&key) && !STORED_ELSEWHERE.contains(&key)
+    exceptions().all(|exception| exception != key)
 }
 
 /// Returns the keys that a command line ends, with `--unset KEY` or `--KEY=false`. The parser drops the latter, so `words` is the
@@ -226,8 +214,12 @@ mod tests {
         let ending = "--ingress-http 80 --snapshot-every off --unset ingress-trusted-proxies,ingress-access-log";
         for line in [ending, ""] {
             let next = start(dir.path(), line, None).unwrap();
-            assert!(next.trusted_proxies.is_empty() && next.access_log.is_none() && next.snapshots.is_none());
-            assert!(next.ingress_ports.0 == 80 && next.audit.is_some());
+            assert!(
+                next.ingress.proxy.trusted_proxies.is_empty()
+                    && next.ingress.access_log.is_none()
+                    && next.snapshots.is_none()
+            );
+            assert!(next.ingress.ports(next.rootless).0 == 80 && next.audit.is_some());
         }
         for wrong in ["--unset audit-lgo", "--unset listen"] {
             assert!(start(dir.path(), wrong, None).is_err(), "{wrong}");
@@ -239,7 +231,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let logs = |line, file| {
             let settings = start(dir.path(), line, file).unwrap();
-            (settings.audit.is_some(), settings.access_log.is_some())
+            (settings.audit.is_some(), settings.ingress.access_log.is_some())
         };
         assert_eq!(logs("--audit-log /a", Some("ingress-access-log: /b")), (true, true));
         assert_eq!(logs("", None), (true, true));
@@ -273,7 +265,7 @@ mod tests {
 
     #[test]
     fn the_exceptions_are_flags() {
-        for key in OF_ONE_START.into_iter().chain(STORED_ELSEWHERE) {
+        for key in exceptions() {
             assert!(config_file::is_key(key), "{key}");
         }
     }

@@ -14,14 +14,6 @@ use std::{
 
 pub const FILE: &str = "flags.json";
 
-/// The flags whose loss in a restore would open access or end a record.
-const PROTECTIONS: [&str; 4] = [
-    "audit-log",
-    "encryption-key-file",
-    "ingress-trusted-proxies",
-    "plugin-key",
-];
-
 /// Size limit of the file. Bytes.
 const MAX_FILE: u64 = 1 << 20;
 
@@ -80,19 +72,6 @@ pub fn require_again(data: &Path, protections: &BTreeSet<&str>) -> Result<bool> 
 }
 
 impl SavedFlags {
-    pub(super) fn protections_in_force(&self) -> Vec<String> {
-        let is_given = |key: &&str| {
-            self.remembered
-                .as_ref()
-                .is_some_and(|all| all.values.contains_key(*key))
-        };
-        PROTECTIONS
-            .into_iter()
-            .filter(is_given)
-            .map(|key| format!("--{key}"))
-            .collect()
-    }
-
     /// Reads the flags; `None` if no start has saved any.
     ///
     /// # Errors

@@ -1,17 +1,17 @@
 //! Settings of this machine's server and node, and the configurations made from them.
 use super::{
-    data_dir, ingress_addresses::IngressPlaces, kube_api_flag::KubeApi, plugin_images::PluginImages,
-    saved_flags::SavedFlags,
+    data_dir, flags::server::ServerSettings, ingress_addresses::IngressPlaces, kube_api_flag::KubeApi,
+    plugin_images::PluginImages, saved_flags::SavedFlags,
 };
 use crate::compile;
 use anyhow::{Context, Result};
 use sampan_agent::{
-    AgentConfig, Registration, ShutdownPeriods, SysctlPattern, pressure::PressureConfig,
+    AgentConfig, PodSettings, Registration, RegistrySettings, ShutdownPeriods, pressure::PressureConfig,
     resource_config::ResourceConfig,
 };
 use sampan_api::dual_stack::ClusterRanges;
-use sampan_images::{Auth, PublicKey, PullOptions, Verification};
-use sampan_network::{IngressAddresses, dns::IpNet};
+use sampan_images::PublicKey;
+use sampan_network::IngressSettings;
 use sampan_output::terminal;
 use sampan_sandbox::Compiler;
 use sampan_server::{Lifetimes, ServerConfig, backup::schedule::SnapshotSchedule, enroll::Enrolled};
@@ -42,6 +42,8 @@ pub struct Settings {
     pub advertise: String,
     /// Flags to save for the next start.
     pub flags: Option<SavedFlags>,
+    /// The flags in force that a restored server must get again.
+    pub protections: Vec<String>,
     /// The flags for `/flagz`.
     pub shown_flags: BTreeMap<String, String>,
     /// Name of the machine as node and as server. One that is in a cluster keeps its name there.
@@ -55,57 +57,31 @@ pub struct Settings {
     pub pod_cidr: String,
     /// Most pods on the node. `None`: the default, or fewer if the node's range is smaller.
     pub max_pods: Option<u32>,
-    /// The sysctls that pods may set besides the safe ones.
-    pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
-    /// Most processes and threads of each new pod.
-    pub pod_max_pids: Option<u32>,
+    pub pods: PodSettings,
     /// Longest delay before the restart of a container.
     pub max_restart_delay: Option<Duration>,
     /// If true, the node stores Secrets on its disk. It reads them when it starts and reaches no server.
     pub stores_secrets: bool,
     /// Parent cgroup of the pods.
     pub cgroup: String,
-    pub insecure_registries: Vec<String>,
-    pub registry_mirrors: Vec<sampan_images::Mirror>,
-    pub registry_ca: Vec<PathBuf>,
-    pub registry_auth: Auth,
-    pub image_verification: Verification,
-    pub ids_per_pod: u32,
+    pub registries: RegistrySettings,
     /// Unless this is empty, one of the keys must have signed each new plugin.
     pub plugin_keys: Vec<PublicKey>,
     pub rootless: bool,
-    /// Ports of the node for HTTP and HTTPS to Ingresses; 0 disables them.
-    pub ingress_ports: (u16, u16),
-    /// Ranges of the machine's further addresses for Ingresses. Empty: the default.
-    pub ingress_ranges: Vec<IpNet>,
+    pub ingress: IngressSettings,
     pub registration: Registration,
-    /// Proxies in front of the ingress, which may name the client of a request.
-    pub trusted_proxies: Vec<IpNet>,
-    /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
-    pub proxy_protocol_senders: Vec<IpNet>,
-    /// The file that the ingress appends a line to for each request.
-    pub access_log: Option<PathBuf>,
     /// Address of the node's Prometheus metrics.
     pub metrics: Option<SocketAddr>,
     pub pressure: PressureConfig,
     pub resources: ResourceConfig,
     /// Whether to run a node.
     pub agent: bool,
-    /// Maximum size of the state. Bytes.
-    pub quota_bytes: u64,
-    /// Time that a node may be unresponsive before it is marked unhealthy.
-    pub node_grace: Duration,
-    /// Number of terminated pods that are kept; 0 keeps all.
-    pub terminated_pods: usize,
+    pub server: ServerSettings,
     /// Longest grace period of pods that are stopped with the node or with the host. It is short by default, for the
     /// temporary clusters of the demo and the benchmarks.
     pub shutdown_grace: ShutdownPeriods,
     /// Schedule of automatic snapshots.
     pub snapshots: Option<SnapshotSchedule>,
-    /// Continue with this server alone, after the loss of the others.
-    pub force_new_cluster: bool,
-    /// Continue with the intact part of a damaged state.
-    pub repair: bool,
     /// The file of `--config-file`.
     pub config_file: Option<PathBuf>,
     /// The file with the key of the log and the checkpoints. `None`: one in the data directory.
@@ -132,6 +108,7 @@ impl Settings {
             agent_port: None,
             advertise: String::new(),
             flags: None,
+            protections: Vec::new(),
             shown_flags: BTreeMap::new(),
             name: "local".to_owned(),
             is_named: false,
@@ -139,36 +116,26 @@ impl Settings {
             ranges: None,
             pod_cidr: String::new(),
             max_pods: None,
-            allowed_unsafe_sysctls: Vec::new(),
-            pod_max_pids: None,
+            pods: PodSettings::default(),
             max_restart_delay: None,
             stores_secrets: false,
             cgroup: "sampan".to_owned(),
-            insecure_registries: Vec::new(),
-            registry_mirrors: Vec::new(),
-            registry_ca: Vec::new(),
-            image_verification: Verification::default(),
-            ids_per_pod: sampan_agent::IDS_PER_POD,
-            registry_auth: Auth::Anonymous,
+            registries: RegistrySettings::default(),
             plugin_keys: Vec::new(),
             rootless: !rustix::process::geteuid().is_root(),
-            ingress_ports: (0, 0),
-            ingress_ranges: Vec::new(),
+            ingress: IngressSettings {
+                http_port: Some(0),
+                https_port: Some(0),
+                ..IngressSettings::default()
+            },
             registration: Registration::default(),
-            trusted_proxies: Vec::new(),
-            proxy_protocol_senders: Vec::new(),
-            access_log: None,
             metrics: None,
             pressure: PressureConfig::default(),
             resources: ResourceConfig::default(),
             agent: true,
-            quota_bytes: sampan_replica::DEFAULT_QUOTA,
-            node_grace: sampan_server::NODE_GRACE,
-            terminated_pods: sampan_server::PodGcConfig::default().threshold,
+            server: ServerSettings::default(),
             shutdown_grace: Duration::from_secs(2).into(),
             snapshots: None,
-            force_new_cluster: false,
-            repair: false,
             encryption_key_file: None,
             config_file: None,
             audit: None,
@@ -205,31 +172,27 @@ impl Settings {
         config.cluster_name.clone_from(cluster_name);
         config.name.clone_from(name);
         config.enrolled = enrolled;
-        config.repair = self.repair;
+
+        self.server.apply_to(&mut config);
         config.encryption_key_file.clone_from(&self.encryption_key_file);
-        config.alone = self.force_new_cluster;
-        config.quota_bytes = self.quota_bytes;
-        config.node_grace = self.node_grace;
-        config.pod_gc.threshold = self.terminated_pods;
         config.snapshots.clone_from(&self.snapshots);
         config.advertise.clone_from(&self.advertise);
+        config.protections.clone_from(&self.protections);
+
         config.runs_agent = self.agent;
-        config.protections = self
-            .flags
-            .as_ref()
-            .map(SavedFlags::protections_in_force)
-            .unwrap_or_default();
         config.runs_pods = self.agent && !self.rootless;
         if config.runs_pods {
             config.pod_cidr.clone_from(&self.pod_cidr);
         }
         config.max_pods = self.addresses_needed();
+        config.ranges = self.ranges;
+
         config.audit.clone_from(&self.audit);
         config.tracer = self.tracer("apiserver");
         config.issuer.clone_from(&self.issuer);
         config.authentication.clone_from(&self.authentication.config);
-        config.ranges = self.ranges;
         config.lifetimes = self.lifetimes;
+
         config.compiler = self.compiler.clone();
         config.node_worlds = sampan_node_plugins::WORLDS;
         config.plugin_source = Some(Arc::new(self.plugin_images()));
@@ -244,17 +207,10 @@ impl Settings {
     }
 
     fn plugin_images(&self) -> PluginImages {
-        let auth = self.registry_auth.clone();
-        let options = PullOptions {
-            mirrors: self.registry_mirrors.clone(),
-            mirror_auth: auth.clone(),
-            auth,
-            extra_ca: self.registry_ca.clone(),
-            plain_http: self.insecure_registries.clone(),
-            ..PullOptions::default()
-        };
-        let keys = self.plugin_keys.clone();
-        PluginImages { options, keys }
+        PluginImages {
+            options: self.registries.pull_options(),
+            keys: self.plugin_keys.clone(),
+        }
     }
 
     /// Returns the flags that are set and have no effect on a node without a server.
@@ -263,7 +219,7 @@ impl Settings {
             ("--no-agent", !self.agent),
             ("--encryption-key-file", self.encryption_key_file.is_some()),
             ("--kube-api", self.kube_api != KubeApi::Default),
-            ("--quota", self.quota_bytes != sampan_replica::DEFAULT_QUOTA),
+            ("--quota", self.server.quota_bytes() != sampan_replica::DEFAULT_QUOTA),
             ("--audit-log", self.audit.is_some()),
             ("--service-account-issuer", !self.issuer.issuers.is_empty()),
             ("--service-account-jwks-uri", self.issuer.jwks_uri.is_some()),
@@ -291,48 +247,47 @@ impl Settings {
         config.cache = self.data.join("cache/wasm");
         config.log_dir = self.log_dir.clone().unwrap_or(config.log_dir);
         config.kubelet_dir = self.kubelet_dir.clone().unwrap_or(config.kubelet_dir);
+
         config.ca_pem.clone_from(&access.ca_pem);
         config.cert_pem = keys.cert_pem;
         config.key_pem = keys.key_pem;
+
         config.shim = data_dir::install_shim(&self.data)?;
         config.builtin_images = sampan_builtin::IMAGES;
         // Unlike its path, this link names the running build also after an upgrade.
         config.template = Some("/proc/self/exe".into());
         config.data_plane.clone_from(&config.template);
         config.sampan = std::env::current_exe().context("the path of this binary is not known")?;
-        config.pod_cidr.clone_from(&self.pod_cidr);
-        config.max_pods = self.max_pods.unwrap_or(config.max_pods);
-        config.ranges = self.ranges.unwrap_or_default();
-        config.cgroup.clone_from(&self.cgroup);
-        config.trusted_proxies.clone_from(&self.trusted_proxies);
-        config.proxy_protocol_senders.clone_from(&self.proxy_protocol_senders);
-        config.ingress_ranges.clone_from(&self.ingress_ranges);
-        if self.rootless && self.ingress_ranges.is_empty() {
-            config.ingress_ranges.push(IpAddr::from(Ipv4Addr::LOCALHOST).into());
-        }
-        config.registration = self.registration.clone();
-        config.access_log.clone_from(&self.access_log);
-        config.rootless = self.rootless;
-        config.shutdown_grace = self.shutdown_grace.clone();
         config.compiler = self.compiler.clone();
+
+        config.pod_cidr.clone_from(&self.pod_cidr);
+        config.ranges = self.ranges.unwrap_or_default();
+        config.ingress_settings = self.ingress.clone();
+        if self.rootless && self.ingress.ranges.is_empty() {
+            config
+                .ingress_settings
+                .ranges
+                .push(IpAddr::from(Ipv4Addr::LOCALHOST).into());
+        }
+
+        anyhow::ensure!(
+            !self.rootless || self.pods.max_pids.is_none(),
+            "--pod-max-pids needs root, for cgroups"
+        );
+        config.rootless = self.rootless;
+        config.cgroup.clone_from(&self.cgroup);
+        config.pods = self.pods.clone();
+        config.max_pods = self.max_pods.unwrap_or(config.max_pods);
+        config.max_restart_delay = self.max_restart_delay;
+        config.stores_secrets = self.stores_secrets;
+
+        config.registration = self.registration.clone();
+        config.registries = self.registries.clone();
+        config.shutdown_grace = self.shutdown_grace.clone();
         config.pressure = self.pressure.clone();
         config.resources = self.resources.clone();
         config.metrics = self.metrics;
-        config.stores_secrets = self.stores_secrets;
-        anyhow::ensure!(
-            !self.rootless || self.pod_max_pids.is_none(),
-            "--pod-max-pids needs root, for cgroups"
-        );
-        config.pod_max_pids = self.pod_max_pids;
         config.tracer = self.tracer("kubelet");
-        config.ids_per_pod = self.ids_per_pod;
-        config.image_verification = self.image_verification.clone();
-        config.max_restart_delay = self.max_restart_delay;
-        config.allowed_unsafe_sysctls.clone_from(&self.allowed_unsafe_sysctls);
-        config.insecure_registries.clone_from(&self.insecure_registries);
-        config.registry_ca.clone_from(&self.registry_ca);
-        config.registry_mirrors.clone_from(&self.registry_mirrors);
-        config.registry_auth.clone_from(&self.registry_auth);
         Ok(config)
     }
 
@@ -346,23 +301,14 @@ impl Settings {
 
     /// Returns where Ingresses answer, if they do.
     pub(super) fn ingress_places(&self) -> Option<IngressPlaces> {
-        let ports = [("http", self.ingress_ports.0), ("https", self.ingress_ports.1)];
+        let (http, https) = self.ingress.ports(self.rootless);
+        let ports = [("http", http), ("https", https)];
         let ports = Vec::from_iter(ports.into_iter().filter(|(_, port)| *port > 0 && self.agent));
         (!ports.is_empty()).then_some(IngressPlaces {
             ports,
-            has_ranges: !self.ingress_ranges.is_empty(),
+            has_ranges: !self.ingress.ranges.is_empty(),
             is_rootless: self.rootless,
         })
-    }
-
-    /// Returns the addresses on which a node at `address` accepts requests to Ingresses.
-    pub(super) fn ingress(&self, address: IpAddr) -> IngressAddresses {
-        let (http, https) = self.ingress_ports;
-        let at = |port: u16| (port > 0).then(|| SocketAddr::new(address, port)).into_iter().collect();
-        IngressAddresses {
-            http: at(http),
-            https: at(https),
-        }
     }
 }
 
@@ -375,7 +321,7 @@ mod tests {
         let mut settings = Settings::new(PathBuf::new());
         assert_eq!(settings.flags_of_servers(), Vec::<&str>::new());
         settings.agent = false;
-        settings.quota_bytes = 1 << 30;
+        settings.server.quota = Some(1 << 30);
         assert_eq!(settings.flags_of_servers(), ["--no-agent", "--quota"]);
     }
 }

@@ -1,5 +1,5 @@
 //! The flags of scheduled snapshots, and the place of their key.
-use super::{Settings, encryption_key};
+use super::{Settings, encryption_key, flags::marks::TAKES_OFF};
 use anyhow::{Result, ensure};
 use clap::Args;
 use sampan_output::terminal;
@@ -31,7 +31,7 @@ enum Interval {
 pub struct ScheduleArgs {
     /// Interval of automatic backups, at least 1m, aligned to UTC: 6h means 00:00, 06:00, …; `off` for none
     /// [default: 6h]
-    #[arg(long, value_name = "TIME", value_parser = interval)]
+    #[arg(long, value_name = "TIME", value_parser = interval, group = TAKES_OFF)]
     snapshot_every: Option<Interval>,
     /// Number of automatic backups to keep
     #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]

@@ -32,7 +32,7 @@ pub fn refusal(
             message: "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
         });
     }
-    if let Some(message) = sysctls::forbidden(&desired.pod, &node.config.allowed_unsafe_sysctls) {
+    if let Some(message) = sysctls::forbidden(&desired.pod, &node.config.pods.allowed_unsafe_sysctls) {
         return Some(Refusal {
             reason: "SysctlForbidden".to_owned(),
             message,

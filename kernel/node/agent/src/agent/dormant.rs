@@ -57,7 +57,7 @@ fn group(config: &AgentConfig, namespace: &str) -> io::Result<String> {
         namespace,
         build.len(),
         build.mtime(),
-        config.pod_max_pids,
+        config.pods.max_pids,
         &config.pod_cidr,
     );
     Ok(format!("{:.24}", Digest::of(format!("{parts:?}").as_bytes()).hex()))
@@ -83,7 +83,7 @@ async fn launch(node: &Arc<Node>, id: &str) -> Result<Arc<Keeper>, SandboxError>
         namespaces: !config.rootless,
         network_on_stdin: network.is_some(),
         cgroup: (!config.rootless).then(|| node.cgroup(id)),
-        max_pids: config.pod_max_pids,
+        max_pids: config.pods.max_pids,
         ..Default::default()
     };
     let dir = config.keepers_dir().join(id);

@@ -70,7 +70,7 @@ fn has_had(node: &Node, desired: &Desired, name: &str) -> bool {
 
 /// Returns a source of credentials for each audience that the image's providers want a token for.
 async fn account_auths(node: &Node, desired: &Desired, image: &Reference) -> Vec<Auth> {
-    let (of_node, mut auths) = (&node.config.registry_auth, Vec::new());
+    let (of_node, mut auths) = (&node.config.registries.auth, Vec::new());
     for audience in of_node.audiences(image) {
         match Box::pin(account(node, desired, audience)).await {
             Ok(account) => auths.push(of_node.for_account(account)),

@@ -148,7 +148,7 @@ async fn start_with_own_users(
     let first_id = user_namespace::claim_range(node, &desired.uid).await?;
     let users = UserNamespaceSpec {
         first_id,
-        count: node.config.ids_per_pod,
+        count: node.config.pods.ids_per_pod.0,
         images,
     };
     let (link, shim) = start_shim(node, desired, None, Some(users)).await?;
@@ -196,7 +196,7 @@ async fn start_shim(
         share_processes: asks(|spec| spec.share_process_namespace),
         cgroup: (!node.config.rootless).then(|| node.cgroup(uid)),
         user_namespace,
-        max_pids: node.config.pod_max_pids,
+        max_pids: node.config.pods.max_pids,
         sysctls: crate::pod::sysctls::of(&desired.pod),
         grace_period: node.config.shutdown_grace.grace_of(desired),
     };

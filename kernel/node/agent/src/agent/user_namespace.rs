@@ -6,7 +6,7 @@ use std::{fs::File, io, path::Path};
 
 /// Returns the node's id of a pod's root.
 pub async fn claim_range(node: &Node, uid: &str) -> io::Result<u32> {
-    let (pods, uid, count) = (node.config.pods_dir(), uid.to_owned(), node.config.ids_per_pod);
+    let (pods, uid, count) = (node.config.pods_dir(), uid.to_owned(), node.config.pods.ids_per_pod.0);
     let claimed = spawn_blocking(move || id_ranges::claim(&pods, &uid, count, Path::new("/etc"))).await?;
     claimed.map_err(io::Error::other)
 }

@@ -40,7 +40,7 @@ pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
 fn settings(node: &Node) -> Vec<Setting> {
     let (config, pressure) = (&node.config, &node.config.pressure);
     let transition = format!("{}s", pressure.transition_period.as_secs());
-    let sysctls = Vec::from_iter(config.allowed_unsafe_sysctls.iter().map(|pattern| &pattern.0));
+    let sysctls = Vec::from_iter(config.pods.allowed_unsafe_sysctls.iter().map(|pattern| &pattern.0));
     let (whole, critical, stages) = config.shutdown_grace.settings();
     let stage_flags = stages
         .iter()
@@ -55,14 +55,14 @@ fn settings(node: &Node) -> Vec<Setting> {
         (None, Some("kubelet-dir"), json!(config.kubelet_dir.to_string_lossy())),
         (None, Some("log-dir"), json!(config.log_dir.to_string_lossy())),
         (Some("maxPods"), Some("max-pods"), json!(config.max_pods)),
-        (Some("podPidsLimit"), Some("pod-max-pids"), json!(config.pod_max_pids.map_or(-1, i64::from))),
+        (Some("podPidsLimit"), Some("pod-max-pids"), json!(config.pods.max_pids.map_or(-1, i64::from))),
         (Some("allowedUnsafeSysctls"), Some("allowed-unsafe-sysctls"), json!(sysctls)),
         (Some("evictionHard"), Some("eviction-hard"), json!(pressure.thresholds.amounts(&config.data))),
         (Some("evictionPressureTransitionPeriod"), Some("eviction-pressure-transition-period"), json!(transition)),
-        (Some("userNamespaces"), None, json!({"idsPerPod": config.ids_per_pod})),
-        (None, Some("ids-per-pod"), json!(config.ids_per_pod)),
-        (Some("imagePullCredentialsVerificationPolicy"), None, json!(config.image_verification.name())),
-        (None, Some("image-pull-credentials-verification-policy"), json!(config.image_verification.name())),
+        (Some("userNamespaces"), None, json!({"idsPerPod": config.pods.ids_per_pod.0})),
+        (None, Some("ids-per-pod"), json!(config.pods.ids_per_pod.0)),
+        (Some("imagePullCredentialsVerificationPolicy"), None, json!(config.registries.verification.name())),
+        (None, Some("image-pull-credentials-verification-policy"), json!(config.registries.verification.name())),
         (Some("shutdownGracePeriod"), Some("shutdown-grace-period"), whole),
         (Some("shutdownGracePeriodCriticalPods"), Some("shutdown-grace-period-critical-pods"), critical),
         (Some("shutdownGracePeriodByPodPriority"), None, stages.collect()),

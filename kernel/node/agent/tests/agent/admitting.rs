@@ -246,7 +246,7 @@ async fn a_node_can_keep_loaded_images_from_pods() {
         return;
     };
     bench.agent.take().unwrap().shutdown(false).await;
-    bench.config.image_verification = sampan_images::Verification::Always;
+    bench.config.registries.verification = sampan_images::Verification::Always;
     bench.start_agent().await;
     let mut main = container("main", SLEEP);
     main["imagePullPolicy"] = "Never".into();

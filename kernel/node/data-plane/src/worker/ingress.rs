@@ -40,8 +40,8 @@ impl IngressService {
             held: Some(held.clone()),
             resolver,
             cluster_ranges: [&settings.own_ranges[..], &settings.cluster_ranges].concat(),
-            trusted_proxies: settings.trusted_proxies.clone(),
-            proxy_protocol_senders: settings.proxy_protocol_senders.clone(),
+            trusted_proxies: settings.proxy.trusted_proxies.clone(),
+            proxy_protocol_senders: settings.proxy.proxy_protocol_senders.clone(),
             https_port: settings.https_port,
             ..IngressConfig::default()
         });

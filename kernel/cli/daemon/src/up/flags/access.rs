@@ -1,4 +1,5 @@
 //! The flags of a server for its audit log and traces, for the issuer of its tokens, and for OpenID Connect providers.
+use super::marks::PROTECTION;
 use crate::up::{
     authentication::Authentication,
     document::{parse_one, read_text},
@@ -20,10 +21,9 @@ use std::{
 const MAX_CA_FILE: u64 = 1 << 20;
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Audit log, traces and OpenID Connect")]
 pub struct AccessArgs {
     /// Write who has done what to this file, as JSON lines
-    #[arg(long, value_name = "FILE", visible_alias = "audit-log-path")]
+    #[arg(long, value_name = "FILE", visible_alias = "audit-log-path", group = PROTECTION)]
     audit_log: Option<PathBuf>,
     /// Policy of audit.k8s.io/v1 that says which requests are logged, and how much of them [default: the metadata of users' requests]
     #[arg(long, value_name = "FILE", requires = "audit_log")]

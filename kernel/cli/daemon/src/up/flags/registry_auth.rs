@@ -1,6 +1,7 @@
 //! The flags with this machine's credentials for image registries.
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
+use sampan_agent::RegistrySettings;
 use sampan_images::{Auth, CredentialProvider, Verification};
 use sampan_manifests::manifest;
 use std::{
@@ -30,15 +31,23 @@ pub struct RegistryAuthArgs {
 }
 
 impl RegistryAuthArgs {
-    pub fn verification(&self) -> Result<Verification> {
+    /// # Errors
+    /// If the policy is invalid, or the providers' config cannot be read or is invalid.
+    pub fn add_to(self, settings: RegistrySettings) -> Result<RegistrySettings> {
+        Ok(RegistrySettings {
+            verification: self.verification()?,
+            auth: self.auth()?,
+            ..settings
+        })
+    }
+
+    fn verification(&self) -> Result<Verification> {
         let policy = &self.image_pull_credentials_verification_policy;
         Verification::parse(policy, &self.preloaded_images_verification_allowlist)
             .context("--image-pull-credentials-verification-policy")
     }
 
-    /// # Errors
-    /// If the providers' config cannot be read, or is invalid.
-    pub fn auth(self) -> Result<Auth> {
+    fn auth(self) -> Result<Auth> {
         let Some((config, dir)) = self
             .image_credential_provider_config
             .zip(self.image_credential_provider_bin_dir)
