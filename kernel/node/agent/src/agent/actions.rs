@@ -1,8 +1,10 @@
 //! Runs actions: each in its own task, which reports the result.
 use super::{
     container_spec::stop_signal,
+    fetching::{pulls, volumes},
     pod_entry::{PodEntry, key},
-    pulls, resize, sandbox, start, volumes,
+    resources::resize,
+    sandbox, starting,
 };
 use crate::{
     compiled_images::Compilation,
@@ -41,7 +43,7 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
         }
         Action::CreateSandbox => spawn(sandbox::create(node, desired)),
         Action::RemoveSandbox => spawn(sandbox::remove(node, desired, link)),
-        Action::Start { index, attempt } => spawn(start::start(node, desired, link, ips, index, attempt)),
+        Action::Start { index, attempt } => spawn(starting::start(node, desired, link, ips, index, attempt)),
         Action::Stop { index } => spawn(async move { stop(&node.images.store, desired, link, index).await }),
         Action::Kill { index } => spawn(signal(desired, link, index, libc::SIGKILL)),
         Action::Probe { index, kind, attempt } => {

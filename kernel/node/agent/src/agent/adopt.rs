@@ -1,7 +1,12 @@
 //! Adopts the pods of an earlier agent when the agent starts.
 //!
 //! Keeps the invariants N1 and N42 of `docs/internals/node.md`.
-use super::{actions, addresses, dormant, pinning, pod_entry::PodEntry, sandbox, shim_process};
+use super::{
+    actions,
+    pod_entry::PodEntry,
+    resources::pinning,
+    sandbox::{self, addresses, dormant, shim_process},
+};
 use crate::{
     node::{Node, ipam_pod, record::PodRecord},
     pod::sources::volumes_of,

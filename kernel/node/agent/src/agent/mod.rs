@@ -1,45 +1,26 @@
 //! Starts and stops the agent with all its parts.
 mod actions;
-mod addresses;
 mod admission;
 mod adopt;
-mod allocation;
 mod container_spec;
-mod devices;
 mod directory;
-mod dormant;
-mod ingress_limits;
-mod pinning;
+mod fetching;
 mod pod_controller;
 mod pod_entry;
-mod pod_trace;
-mod pod_watch;
-mod policy_watch;
-mod preemption;
-mod pulls;
-mod removal;
-mod resize;
-mod rootless_ingress;
+mod resources;
 mod sandbox;
-mod sandbox_error;
-mod shim_process;
 mod simulated;
-mod simulated_runtime;
-mod source_watches;
-mod start;
+mod starting;
 mod stopped;
-mod tokens;
-mod trust;
-mod user_namespace;
-mod volumes;
 mod wasm;
-mod wasm_root;
-mod workload_spec;
+mod watches;
 
 pub use directory::last_pod_range;
-pub use removal::{RemovalError, remove_node};
 pub use simulated::Simulation;
-pub use stopped::StoppedNode;
+pub use stopped::{
+    StoppedNode,
+    removal::{RemovalError, remove_node},
+};
 
 use crate::{
     apparmor::AppArmor,
@@ -62,6 +43,7 @@ use crate::{
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use pod_controller::PodController;
+use resources::{devices, pinning};
 use sampan_client::{BatchWriter, ControlPlane, WatchEvent};
 use sampan_images::{ImageError, Store};
 use sampan_network::{
@@ -87,7 +69,10 @@ use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinHandle, JoinSet},
 };
-use trust::{follow_trust, stored_revocations};
+use watches::{
+    ingress_limits, rootless_ingress,
+    trust::{follow_trust, stored_revocations},
+};
 
 /// Time after the longest grace period in which the pods of a stopping node are killed and removed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -293,7 +278,7 @@ impl Agent {
         let pods = adopt::adopt(&node).await;
         let replaced = OptionFuture::from(node.network.as_ref().map(Network::adopted));
         sampan_tasks::spawn(collect(node.clone()));
-        let pod_controller = spawn_loop(PodController::new(node.clone(), receiver, pods).run());
+        let pod_controller = spawn_loop(PodController::new(node.clone(), receiver, pods, actions::perform).run());
         // If the rest fails, dropping the agent stops what has started.
         let mut agent = Agent::new(node, serves, asks, pod_controller, lock);
         let (node, tasks) = (&agent.node, &mut agent.tasks);
@@ -320,7 +305,7 @@ impl Agent {
         tasks.extend(
             node.config
                 .rootless
-                .then(|| spawn_loop(policy_watch::follow(node.clone()))),
+                .then(|| spawn_loop(watches::policies::follow(node.clone()))),
         );
         Agent {
             node,
@@ -524,7 +509,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
 /// may be given to another machine, so the agent stops all pods and follows nothing by that name.
 async fn follow_until_deleted(node: Arc<Node>, ready: watch::Sender<bool>) {
     let plane = &node.plane;
-    let pods = pod_watch::follow(plane.clone(), node.config.name.clone(), node.inputs.clone());
+    let pods = watches::pods::follow(plane.clone(), node.config.name.clone(), node.inputs.clone());
     tokio::select! {
         () = keep_registered(plane.clone(), node.identity.clone(), node.node_address.clone(), ready) => {}
         _ = futures::future::join3(pods, node.storage.clone().follow(), serve::offer_tunnels(&node)) => return,

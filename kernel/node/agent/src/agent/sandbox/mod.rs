@@ -1,12 +1,21 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
 //!
 //! Keeps the invariant N3 of `docs/internals/node.md`.
-use super::{
-    addresses, dormant,
-    sandbox_error::SandboxError,
+pub mod addresses;
+pub mod dormant;
+mod error;
+pub mod shim_process;
+mod user_namespace;
+
+use self::{
+    error::SandboxError,
     shim_process::{SHUTDOWN_TIMEOUT, connect, end_shim, leave_unit},
-    tokens, user_namespace,
-    volumes::ImageLayers,
+};
+use super::{
+    fetching::{
+        tokens,
+        volumes::{ImageLayers, mount_images},
+    },
     wasm,
 };
 use crate::{
@@ -223,7 +232,7 @@ fn has_only_wasm(node: &Node, desired: &Desired) -> bool {
 /// Mounts the pod's images and the volumes of its claims, before its shim copies the node's mounts.
 async fn mount_volumes(node: &Node, desired: &Desired) -> Result<ImageLayers, ConfigError> {
     let mounted = async {
-        let images = super::volumes::mount_images(node, desired).await?;
+        let images = mount_images(node, desired).await?;
         let dir = node.volumes_dir(&desired.uid);
         node.storage.publish(&desired.pod, &dir).await.inspect_err(|error| {
             if let Some(reason) = error.fails_pod {

@@ -1,7 +1,10 @@
 //! Starts a container: builds its spec from the pod and the image, and sends it to the pod's shim.
+mod workload_spec;
+
 use super::{
     container_spec::{ContainerSpecBuilder, not_created},
-    devices, pinning, resize, tokens,
+    fetching::tokens,
+    resources::{devices, pinning, resize},
 };
 use crate::{
     node::{Node, objects::SourceError},

@@ -3,7 +3,7 @@
 //! Keeps the invariant N3 of `docs/internals/node.md`: a keeper's directory is created first and removed last.
 use super::{
     addresses,
-    sandbox_error::SandboxError,
+    error::SandboxError,
     shim_process::{self, SHUTDOWN_TIMEOUT},
 };
 use crate::{

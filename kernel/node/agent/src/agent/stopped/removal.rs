@@ -1,8 +1,11 @@
 //! Stops the pods of a node whose agent does not run, and removes everything of the node from the machine but its data.
 //!
 //! Keeps the invariant N3 of `docs/internals/node.md`.
-use super::{StartError, actions, adopt, directory, dormant, shim_process};
 use crate::{
+    agent::{
+        StartError, actions, adopt, directory,
+        sandbox::{dormant, shim_process},
+    },
     clock::Clock,
     config::{AgentConfig, sweep_network},
     logs::layout,

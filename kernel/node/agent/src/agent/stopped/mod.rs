@@ -1,6 +1,9 @@
 //! The directory of a node whose agent does not run, while the machine joins a cluster again. The pods and the stored
 //! state of the earlier cluster go; volumes and images stay.
-use super::{StartError, directory, removal::stop_pods};
+pub mod removal;
+
+use self::removal::stop_pods;
+use super::{StartError, directory};
 use crate::{
     config::{AgentConfig, sweep_network},
     node::{record::PodRecord, stored_objects},

@@ -1,9 +1,9 @@
 //! Builds the part of a spec that all runtimes share, and completes it for a container or for Wasm, as the image requires.
-use super::{
-    container_spec::{ContainerSpecBuilder, not_created, stop_signal},
-    wasm::{Runner, WasmImage},
-};
 use crate::{
+    agent::{
+        container_spec::{ContainerSpecBuilder, not_created, stop_signal},
+        wasm::{self, Runner, WasmImage},
+    },
     apparmor::Support,
     host,
     pod::{
@@ -55,7 +55,7 @@ impl ContainerSpecBuilder {
                 ..
             } => {
                 // An earlier run may have had a Wasm image.
-                let _ = fs::remove_file(super::wasm::spec_file(node, &self.desired.uid, &self.container.name));
+                let _ = fs::remove_file(wasm::spec_file(node, &self.desired.uid, &self.container.name));
                 let spec = self.container_spec(base, &config, lowers, &places, &variables, limits)?;
                 return Ok((spec, Vec::new()));
             }

@@ -1,6 +1,6 @@
 //! The runtime of simulated nodes, whose containers start and stop at once.
-use super::{actions, pod_entry::PodEntry, tokens};
 use crate::{
+    agent::{actions, fetching::tokens, pod_entry::PodEntry},
     node::Node,
     pod::sources::SourceNames,
     reconcile::{Action, Desired, Exit, Image, Index, Report},

@@ -1,9 +1,7 @@
 //! Makes room for a critical pod that names its node, by the kubelet's rules.
-use super::{
-    allocation::{holds_room, request},
-    pod_entry::PodEntry,
-};
+use super::allocation::{holds_room, request};
 use crate::{
+    agent::pod_entry::PodEntry,
     pod::priority::{priority, qos_class},
     reconcile::Desired,
 };

@@ -1,6 +1,9 @@
 //! Rejects pods that cannot run on this node: those for another operating system, with a forbidden sysctl, with a host port
 //! that another pod has, or too large. Reasons and messages are Kubernetes'.
-use super::{allocation, pod_entry::PodEntry, preemption};
+pub mod allocation;
+mod preemption;
+
+use super::pod_entry::PodEntry;
 use crate::{
     node::Node,
     pod::{priority::is_critical, sysctls},

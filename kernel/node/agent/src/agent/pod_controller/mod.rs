@@ -1,11 +1,14 @@
 //! The agent's main loop: takes desired state and reports, and emits actions and statuses, one pod at a time.
 use super::{
-    actions, addresses, admission,
-    allocation::{self, PendingResizes},
-    devices, pinning,
+    actions,
+    admission::{
+        self,
+        allocation::{self, PendingResizes},
+    },
+    fetching::source_watches::SourceWatches,
     pod_entry::{PodEntry, key},
-    simulated_runtime,
-    source_watches::SourceWatches,
+    resources::{devices, pinning},
+    sandbox::addresses,
 };
 use crate::{
     clock::{self, Offsets},
@@ -27,9 +30,13 @@ use std::{
 };
 use tokio::sync::{mpsc, oneshot};
 
+/// Starts an action of a pod: on this machine, or in a simulation.
+pub type PerformAction = fn(&Arc<Node>, &PodEntry, Action);
+
 /// All pods of this node.
 pub struct PodController {
     node: Arc<Node>,
+    perform_action: PerformAction,
     inputs: mpsc::UnboundedReceiver<AgentEvent>,
     pods: HashMap<String, PodEntry>,
     /// The `wake_at` of each pod that has one, with its uid, so that an input does not visit all pods.
@@ -56,11 +63,17 @@ pub struct PodController {
 }
 
 impl PodController {
-    pub fn new(node: Arc<Node>, inputs: mpsc::UnboundedReceiver<AgentEvent>, pods: HashMap<String, PodEntry>) -> Self {
+    pub fn new(
+        node: Arc<Node>,
+        inputs: mpsc::UnboundedReceiver<AgentEvent>,
+        pods: HashMap<String, PodEntry>,
+        perform_action: PerformAction,
+    ) -> Self {
         PodController {
             offsets: node.clock.offsets(),
             unenforced: (!node.config.rootless || node.is_simulated).then(Vec::new),
             node,
+            perform_action,
             inputs,
             pods,
             timers: BTreeSet::new(),
@@ -505,8 +518,7 @@ impl PodController {
             tracing::debug!(?action);
             match action {
                 Action::Event(event) => self.node.writer.event(node_event(&entry.desired, event, now)),
-                action if self.node.is_simulated => simulated_runtime::perform(&self.node, entry, action),
-                action => actions::perform(&self.node, entry, action),
+                action => (self.perform_action)(&self.node, entry, action),
             }
         }
     }

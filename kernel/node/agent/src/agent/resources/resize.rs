@@ -1,6 +1,6 @@
 //! Changes the cgroup of a running container, and that of its pod.
-use super::{container_spec::shim_limits, wasm};
 use crate::{
+    agent::{container_spec::shim_limits, wasm},
     node::Node,
     pod::huge_pages,
     reconcile::{Desired, Index, ResizeResult},

@@ -1,6 +1,6 @@
 //! Applies the CPU, memory and topology policies at each step of a pod's life. With the defaults all of it returns at once.
-use super::{StartError, allocation::holds_room, container_spec::shim_limits, pod_entry::PodEntry};
 use crate::{
+    agent::{StartError, admission::allocation::holds_room, container_spec::shim_limits, pod_entry::PodEntry},
     config::AgentConfig,
     node::{Node, pinning::Pinning},
     pod::resource_config::{SwapBehavior, can_be_pinned},

@@ -1,8 +1,8 @@
 //! Wasm containers: the pod's shim runs `sampan __wasm`, a separate process for one component.
-use super::{
-    container_spec::{self, ContainerSpecBuilder, not_created, shim_limits},
-    wasm_root::{Root, RootAccess, VolumeMount, bind_token},
-};
+mod root;
+
+use self::root::{Root, RootAccess, VolumeMount, bind_token};
+use super::container_spec::{self, ContainerSpecBuilder, not_created, shim_limits};
 use crate::{
     node::Node,
     pod::{

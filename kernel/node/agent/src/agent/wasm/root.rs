@@ -1,8 +1,10 @@
 //! The root directory of a Wasm container: a copy of its image's files, which lasts for one run as a writable layer does.
 //!
 //! WASI has directories but no mounts, so single files of volumes and that of the termination message are placed in it.
-use super::container_spec::{DEFAULT_MESSAGE_PATH, bind, not_created};
-use crate::pod::{ConfigError, volumes::sub_path, wasm::refused};
+use crate::{
+    agent::container_spec::{DEFAULT_MESSAGE_PATH, bind, not_created},
+    pod::{ConfigError, volumes::sub_path, wasm::refused},
+};
 use sampan_api::service_account::MOUNT_PATH;
 use sampan_atomic_file::ignoring;
 use sampan_wasm::Mount;

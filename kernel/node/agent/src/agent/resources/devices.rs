@@ -1,6 +1,6 @@
 //! Gives containers the devices of device plugins, and reports which they have.
-use super::container_spec::{ContainerSpecBuilder, not_created};
 use crate::{
+    agent::container_spec::{ContainerSpecBuilder, not_created},
     config::AgentConfig,
     control::NodeInfo,
     node::{Node, event::AgentEvent},

@@ -1,5 +1,7 @@
 //! The state of one pod in the agent's main loop.
-use super::pod_trace::PodTrace;
+mod trace;
+
+use self::trace::PodTrace;
 use crate::{
     node::Node,
     pod::limits,

@@ -2,6 +2,8 @@
 //! servers get the same watches, heartbeats, statuses, events and requests for tokens. Their containers start and stop at once.
 //!
 //! A node has no thread, and no descriptor but its connection. It runs no plugin, and serves no port.
+mod runtime;
+
 use super::{
     NodeParts, StartError, assemble, directory, follow_endpoints, initial_credentials, node_address, plugin_engine,
     pod_controller::PodController, spawn_control_plane_tasks,
@@ -66,7 +68,7 @@ impl Simulation {
         let (mut node, inputs) = assemble(config, parts).await?;
         node.is_simulated = true;
         let node = Arc::new(node);
-        spawn_loop(PodController::new(node.clone(), inputs, HashMap::new()).run());
+        spawn_loop(PodController::new(node.clone(), inputs, HashMap::new(), runtime::perform).run());
         let ready_pods = sampan_network::simulate(&node.plane, &node.config.name);
         spawn_loop(follow_endpoints(ready_pods, node.inputs.clone()));
         let (_, mut registered) = spawn_control_plane_tasks(&node, asks);
