@@ -26,7 +26,7 @@ fn usage(flag: &Arg) -> String {
 /// Sets the flags and the quoted examples in a text of the help as code.
 fn markdown(help: &str) -> String {
     let word = |word: &str| {
-        let text = word.trim_end_matches([',', ';']);
+        let text = word.trim_end_matches([',', ';', '.']);
         let punctuation = &word[text.len()..];
         match text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
             Some(example) => format!("`{example}`{punctuation}"),
