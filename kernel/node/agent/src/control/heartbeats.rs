@@ -55,7 +55,9 @@ impl<'a> Heartbeats<'a> {
 
     /// Sends heartbeats on the current connection, and returns why they have ended.
     pub async fn until_failure(&mut self) -> ApiError {
-        let (plane, node, connection) = (self.plane, self.node, self.plane.connection());
+        let plane = self.plane;
+        let node = self.node;
+        let connection = self.plane.connection();
         self.was_answered = false;
         let ended = tokio::select! {
             ended = plane.on_connection(connection, self.send()) => ended.err(),
@@ -81,7 +83,9 @@ impl<'a> Heartbeats<'a> {
         let node = self.node.to_owned();
         let beat = || drop(beats.try_send(rpc::HeartbeatRequest { node: node.clone() }));
         beat();
-        let (mut nodes, mut sent, mut is_backlogged) = (self.plane.nodes(), Instant::now(), false);
+        let mut nodes = self.plane.nodes();
+        let mut sent = Instant::now();
+        let mut is_backlogged = false;
         let call = self.answer(nodes.heartbeat(ReceiverStream::new(outbound)));
         let mut answers = call.await?.into_inner();
         loop {
@@ -121,7 +125,8 @@ impl<'a> Heartbeats<'a> {
     }
 
     async fn answer<T>(&mut self, call: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, ApiError> {
-        let (began, delay) = (Instant::now(), hedging_delay(self.interval, self.latency));
+        let began = Instant::now();
+        let delay = hedging_delay(self.interval, self.latency);
         let answer = self.plane.hedged(self.node, delay, call).await;
         self.latency = began.elapsed().min(self.interval).max(self.latency * 3 / 4);
         answer

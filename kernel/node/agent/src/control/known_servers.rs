@@ -33,7 +33,8 @@ impl KnownServers {
 
     /// Stores the addresses. An error is only logged: the node can do without them until its next start.
     pub async fn store(&self, servers: &Servers) {
-        let (path, text) = (self.0.clone(), servers.all().join("\n"));
+        let path = self.0.clone();
+        let text = servers.all().join("\n");
         let stored = sampan_tasks::spawn_blocking(move || write_private(&path, text.as_bytes())).await;
         if let Err(error) = stored.unwrap_or_else(|error| Err(error.into())) {
             tracing::warn!(path = %self.0.display(), %error, "cannot store the known servers");

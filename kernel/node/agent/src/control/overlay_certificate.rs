@@ -71,7 +71,8 @@ pub async fn keep_overlay_certificate(
     failures: Failures,
 ) {
     let mut failing_since = None;
-    let (mut changes, mut retry) = (credentials.pairs(), Backoff::default());
+    let mut changes = credentials.pairs();
+    let mut retry = Backoff::default();
     retry.limit(MAX_RETRY_DELAY);
     let mut node = credentials.certificate();
     let fits =
@@ -137,7 +138,8 @@ fn lasting(error: Option<&ApiError>, since: &mut Option<Instant>) -> Vec<Failure
 }
 
 async fn replace(data: &Path, credentials: &Credentials, pair: KeyPair) {
-    let (data, stored) = (data.to_owned(), pair.clone());
+    let data = data.to_owned();
+    let stored = pair.clone();
     let _ = sampan_tasks::spawn_blocking(move || store(&data, &stored)).await;
     credentials.overlay_pair.send_replace(Some(pair));
 }

@@ -74,7 +74,8 @@ pub async fn keep_certificate(
 
 /// Asks for a renewal whenever the certificate lacks the node's address, which clients of its metrics verify.
 pub async fn keep_address_certified(credentials: Arc<Credentials>, address: NodeAddress, renewer: Renewer) {
-    let (mut changes, mut tries) = (address.changes(), 0_u32);
+    let mut changes = address.changes();
+    let mut tries = 0_u32;
     loop {
         if credentials.certificate().addresses.contains(&address.now()) {
             tries = 0;
@@ -118,7 +119,8 @@ async fn renew(
     // A certificate that cannot be used must not replace one that can.
     credentials.check(&own)?;
     if let Some(path) = file {
-        let (path, own) = (path.to_owned(), own.clone());
+        let path = path.to_owned();
+        let own = own.clone();
         let io_error = |path: &Path, source| RenewError::Io {
             path: path.to_owned(),
             source,
