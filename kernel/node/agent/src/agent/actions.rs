@@ -31,12 +31,16 @@ const PANICKED: &str = "the node has panicked: see its log";
 
 /// Starts an action in the current span, which is the pod's.
 pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
-    let (node, desired) = (node.clone(), entry.desired.clone());
+    let node = node.clone();
+    let desired = entry.desired.clone();
     let link = entry.link.clone();
-    let (ip, ips) = (entry.actual.ip(), entry.actual.ips.clone());
+    let ip = entry.actual.ip();
+    let ips = entry.actual.ips.clone();
+
     match action {
         Action::EnsureImage { index } => {
-            let (reason, message) = ("ErrImagePull", PANICKED.to_owned());
+            let reason = "ErrImagePull";
+            let message = PANICKED.to_owned();
             let failed = Report::ImageFailed { index, reason, message };
             let last = entry.actual.containers[index].image.clone();
             spawn_or_report(node.clone(), entry, failed, ensure_image(node, desired, index, last));
@@ -94,7 +98,8 @@ fn spawn(action: impl Future<Output = ()> + Send + 'static) {
 
 /// Spawns an action whose input comes from outside. Its panic fails the action, and not the process.
 fn spawn_or_report(node: Arc<Node>, pod: &PodEntry, failed: Report, action: impl Future<Output = ()> + Send + 'static) {
-    let (task, uid) = (tokio::spawn(action.in_current_span()), pod.desired.uid.clone());
+    let task = tokio::spawn(action.in_current_span());
+    let uid = pod.desired.uid.clone();
     sampan_tasks::spawn(async move {
         if task.await.is_err_and(|error| error.is_panic()) {
             node.report(&uid, failed);
@@ -109,6 +114,7 @@ pub fn report_of(desired: &Desired, event: &Event, to_agent: impl Fn(Millis) -> 
     };
     let index = desired.index_of(&state.name)?;
     let attempt = state.attempt;
+
     Some(match (state.phase, state.reason) {
         (Phase::Exited, Some(Reason::StartError)) => {
             let at = to_agent(runtime::millis(state.finished_at));
@@ -155,10 +161,12 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index, last: Ima
     };
     let image = container.image.clone().unwrap_or_default();
     let is_restart = !last.id.is_empty() && image.parse().is_ok_and(|name: Reference| name.familiar() == last.name);
+
     let pulling = || node.report(&desired.uid, Report::Pulling { index });
     let begun = Instant::now();
     let ensured = pulls::ensure(&node, &desired, &image, pull_policy(container), is_restart, pulling).await;
     node.counters.operation("pull_image", begun, ensured.is_ok());
+
     match ensured {
         Ok(ensured) => {
             if let Some(message) = ensured.warning {
@@ -264,6 +272,7 @@ pub async fn run_hook(
         Hook::PostStart => lifecycle.post_start.as_ref(),
         Hook::PreStop => lifecycle.pre_stop.as_ref(),
     });
+
     let result = match handler {
         Some(handler) => hooks::run(handler, container, &ip, link.as_ref()).await,
         None => Ok(()),
@@ -276,6 +285,7 @@ pub async fn run_hook(
             "a lifecycle hook failed"
         );
     }
+
     Report::HookEnded {
         index,
         hook,
@@ -290,7 +300,8 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
     node.views.remove(&desired.namespace, &desired.name, &desired.uid);
     node.counters.probes.lock().remove(&desired.uid);
     node.images.release(&desired.uid);
-    let (volumes, dir) = (node.volumes_dir(&desired.uid), node.pod_dir(&desired.uid));
+    let volumes = node.volumes_dir(&desired.uid);
+    let dir = node.pod_dir(&desired.uid);
     let shutdown = entry
         .actual
         .stop
@@ -299,11 +310,15 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
     if !shutdown && desired.deletion != Deletion::Gone {
         node.writer.delete(key(desired), &desired.uid);
     }
+
     let work = {
-        let (dir, span) = (dir.clone(), Span::current());
+        let dir = dir.clone();
+        let span = Span::current();
         move || span.in_scope(|| remove_pod_dir(&dir, &volumes))
     };
-    let (records, storage, pod) = (node.records.clone(), node.storage.clone(), desired.pod.clone());
+    let records = node.records.clone();
+    let storage = node.storage.clone();
+    let pod = desired.pod.clone();
     spawn(async move {
         // Otherwise a late record could be written into a directory that is being removed.
         records.barrier().await;

@@ -43,7 +43,9 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
             _ => clear(node, &uid).await,
         }
     }
+
     pinning::adopt(node, &pods);
+
     // The pods that still run have their addresses by now, and take precedence.
     for pod in pods
         .values()
@@ -51,6 +53,7 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
     {
         addresses::reserve(node, &pod.desired);
     }
+
     // Also remove interfaces of incomplete pods and of pods whose shim does not answer: their addresses may be unknown,
     // and be given to other pods.
     let is_known = |uid: &str| pods.get(uid).is_some_and(|pod| pod.link.is_some());
@@ -79,6 +82,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, desired: Desired, manifests: &[S
         Ok((link, states)) => (Some(link), states),
         Err(_) => (None, read_exit_states(&desired, &shim_dir)),
     };
+
     node.network.iter().for_each(|network| network.restored(uid));
     let survivors = survivors(&desired, &states);
     let actual = restore(&desired, &status, survivors, link.is_some(), node.clock.now());
@@ -92,6 +96,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, desired: Desired, manifests: &[S
             }
         }
     }
+
     tracing::info!(uid, alive = link.is_some(), "adopted a pod");
     if link.is_some() && runtime::is_outdated(&shim_dir) {
         node.warn(uid, None, "OutdatedShim", runtime::OUTDATED.to_owned());
@@ -139,7 +144,8 @@ async fn clear(node: &Arc<Node>, uid: &str) {
             tracing::warn!(uid, %error, "cannot remove everything of a pod");
         });
     }
-    let (volumes, dir) = (node.volumes_dir(uid), node.pod_dir(uid));
+    let volumes = node.volumes_dir(uid);
+    let dir = node.pod_dir(uid);
     let work = move || actions::remove_pod_dir(&dir, &volumes);
     if let Ok(Err(error)) = sampan_tasks::spawn_blocking(work).await {
         tracing::warn!(uid, %error, "cannot remove a pod's directory");

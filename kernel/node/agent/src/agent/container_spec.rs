@@ -72,18 +72,22 @@ impl ContainerSpecBuilder {
         let (user, home) = user(&security_settings, image, &lowers)?;
         security::check_user(&security_settings, user.uid, &container.name)?;
         self.report_user(&user);
+
         let args = command::arguments(container, (&image.entrypoint, &image.cmd), variables);
         if args.is_empty() {
             let message = "no command specified in the pod or the image";
             return Err(not_created(message));
         }
+
         let hostname = dns::hostname(&self.desired.pod, &self.node.dns);
         let mut environment = env::environment(&image.env, variables, &hostname);
         if !environment.iter().any(|line| line.starts_with("HOME=")) {
             environment.push(format!("HOME={}", home.as_deref().unwrap_or("/")));
         }
+
         let cwd = container.working_dir.clone().filter(|dir| !dir.is_empty());
         let cwd = cwd.or_else(|| Some(image.workdir.clone()).filter(|dir| !dir.is_empty()));
+
         let (upper, work) = self.upper()?;
         Ok(ContainerSpec {
             image_volumes: image_volumes(image, &upper.with_file_name("volumes"))?,
@@ -213,7 +217,8 @@ impl ContainerSpecBuilder {
 
     /// Creates the log of this run. Logs older than the previous run are removed.
     pub fn log(&self) -> Result<Log, ConfigError> {
-        let (log_dir, logs) = (&self.node.config.log_dir, self.node.logs_dir(&self.desired.uid));
+        let log_dir = &self.node.config.log_dir;
+        let logs = self.node.logs_dir(&self.desired.uid);
         let path = layout::create(log_dir, &logs, &self.desired, &self.container.name, self.attempt)
             .map_err(|error| not_created(format!("cannot create a log in {}: {error}", log_dir.display())))?;
         Ok(Log {

@@ -135,6 +135,7 @@ impl PendingResizes {
         if !std::mem::take(&mut self.may_fit) {
             return Vec::new();
         }
+
         let mut uids = Vec::from_iter(self.wanted.keys().cloned());
         uids.sort_by_cached_key(|uid| {
             let PodEntry { desired, actual, .. } = pods.get(uid)?;

@@ -5,11 +5,16 @@ mod preemption;
 
 use super::pod_entry::PodEntry;
 use crate::{
-    node::Node,
+    control::NodeInfo,
     pod::{priority::is_critical, sysctls},
     reconcile::{Deletion, Desired, Millis},
+    settings::PodSettings,
 };
-use sampan_api::{Object, json::FieldValue, node_selector, quantity};
+use sampan_api::{
+    Object, node_selector, quantity,
+    views::{Affinity, Node, NodeStatus},
+};
+use sampan_devices::Devices;
 use sampan_network::host_ports;
 use sampan_node_plugins::network::Protocol;
 use serde_json::{Value, json};
@@ -24,7 +29,8 @@ pub struct Refusal {
 /// Checks whether a new pod can run on this node, beside the others. `stored` is the `Node` object, unless the pod [`is_scheduled`].
 pub fn refusal(
     desired: &Desired,
-    node: &Node,
+    settings: &PodSettings,
+    identity: &NodeInfo,
     stored: Option<&Object>,
     pods: &HashMap<String, PodEntry>,
 ) -> Option<Refusal> {
@@ -35,17 +41,22 @@ pub fn refusal(
             message: "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
         });
     }
-    if let Some(message) = sysctls::forbidden(&desired.pod, &node.config.pods.allowed_unsafe_sysctls) {
+
+    if let Some(message) = sysctls::forbidden(&desired.pod, &settings.allowed_unsafe_sysctls) {
         return Some(Refusal {
             reason: "SysctlForbidden".to_owned(),
             message,
         });
     }
+
     port_conflict(desired, pods.values()).or_else(|| {
         let stored = stored?;
         // The object that a join has created lacks the labels until the first registration.
-        let is_registered = !stored.field_value("status")["nodeInfo"].is_null();
-        lack_of_room(desired, node, stored, pods).or_else(|| other_labels(desired, stored).filter(|_| is_registered))
+        let is_registered = NodeStatus::new(&stored.field_value(Node::STATUS.name))
+            .node_info()
+            .is_set();
+        lack_of_room(desired, identity, stored, pods)
+            .or_else(|| other_labels(desired, stored).filter(|_| is_registered))
     })
 }
 
@@ -60,12 +71,15 @@ pub fn is_scheduled(desired: &Desired) -> bool {
 }
 
 /// Returns a warning if a pod requests an extended resource that the node does not offer. The kubelet admits such a pod, too.
-pub fn missing_resource(desired: &Desired, node: &Node, stored: &Object) -> Option<String> {
-    let status = stored.field_value("status");
+pub fn missing_resource(desired: &Desired, devices: &Devices, stored: &Object) -> Option<String> {
+    let status = stored.field_value(Node::STATUS.name);
+    let allocatable = NodeStatus::new(&status).allocatable();
+    let is_offered = |name: &str| allocatable.get(name).is_some_and(|amount| !amount.is_null()) || devices.has(name);
+
     let (name, _) = quantity::request_parts(desired.pod.spec.as_ref()?)
         .flat_map(|(_, requests)| requests)
         .filter(|(name, amount)| name.contains('/') && quantity::amount(name, amount) > 0)
-        .find(|(name, _)| status["allocatable"][*name].is_null() && !node.devices.has(name))?;
+        .find(|(name, _)| !is_offered(name))?;
     Some(format!(
         "The node has no {name}, so the pod runs without it: remove spec.nodeName to get a node that has it"
     ))
@@ -84,17 +98,22 @@ pub fn failure_delay(desired: &Desired, pods: &HashMap<String, PodEntry>) -> Mil
 }
 
 /// Returns the uids of the pods that must end before an admitted one starts.
-pub fn victims(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<String, PodEntry>) -> Vec<String> {
-    let found = is_critical(&desired.pod).then(|| preemption::victims(desired, &allocatable(node, stored), pods));
+pub fn victims(
+    desired: &Desired,
+    identity: &NodeInfo,
+    stored: &Object,
+    pods: &HashMap<String, PodEntry>,
+) -> Vec<String> {
+    let found = is_critical(&desired.pod).then(|| preemption::victims(desired, &allocatable(identity, stored), pods));
     found.flatten().unwrap_or_default()
 }
 
-fn allocatable(node: &Node, stored: &Object) -> Value {
-    let (mut allocatable, devices) = (
-        node.identity.status["allocatable"].clone(),
-        node.identity.devices.borrow(),
-    );
-    for (name, amount) in stored.field_value("status")["allocatable"].entries() {
+fn allocatable(identity: &NodeInfo, stored: &Object) -> Value {
+    let mut allocatable = identity.allocatable().clone();
+    let devices = identity.devices.borrow();
+
+    let status = stored.field_value(Node::STATUS.name);
+    for (name, amount) in NodeStatus::new(&status).allocatable().iter() {
         // A pod waits for devices, since their plugin may only be restarting.
         if !devices.contains_key(name) {
             allocatable[name] = amount.clone();
@@ -103,8 +122,13 @@ fn allocatable(node: &Node, stored: &Object) -> Value {
     allocatable
 }
 
-fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<String, PodEntry>) -> Option<Refusal> {
-    let allocatable = allocatable(node, stored);
+fn lack_of_room(
+    desired: &Desired,
+    identity: &NodeInfo,
+    stored: &Object,
+    pods: &HashMap<String, PodEntry>,
+) -> Option<Refusal> {
+    let allocatable = allocatable(identity, stored);
     let lack = allocation::insufficient(desired, &allocatable, pods)?;
     if is_critical(&desired.pod) {
         return preemption::victims(desired, &allocatable, pods)
@@ -123,14 +147,15 @@ fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<
 fn other_labels(desired: &Desired, stored: &Object) -> Option<Refusal> {
     let spec = desired.pod.spec.as_ref()?;
     let label = |key: &str| stored.metadata.labels.get(key).map(String::as_str);
+    let mut selector = spec.node_selector.iter().flatten();
+    let has_labels = selector.all(|(key, value)| label(key) == Some(value.as_str()));
+
     let affinity = json!(spec.affinity);
-    let terms = affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"].items();
-    let matches = spec
-        .node_selector
-        .iter()
-        .flatten()
-        .all(|(key, value)| label(key) == Some(value.as_str()))
-        && (terms.is_empty() || node_selector::matches_any(terms, &stored.metadata.name, label));
+    let of_node = Affinity::new(&affinity).node_affinity();
+    let required = of_node.required_during_scheduling_ignored_during_execution();
+    let terms = required.node_selector_terms().as_slice();
+
+    let matches = has_labels && (terms.is_empty() || node_selector::matches_any(terms, &stored.metadata.name, label));
     (!matches).then(|| Refusal {
         reason: "NodeAffinity".to_owned(),
         message: "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector".to_owned(),
@@ -143,6 +168,7 @@ fn port_conflict<'a>(desired: &Desired, others: impl Iterator<Item = &'a PodEntr
     if wanted.is_empty() {
         return None;
     }
+
     // Pods that are gone or have ended no longer hold ports, even if their removal is not finished.
     let here = others.filter(|entry| entry.desired.deletion != Deletion::Gone && !entry.actual.has_ended());
     let (port, holder) = here.into_iter().find_map(|entry| {
@@ -156,6 +182,7 @@ fn port_conflict<'a>(desired: &Desired, others: impl Iterator<Item = &'a PodEntr
         })?;
         Some((port.clone(), &entry.desired))
     })?;
+
     let protocol = match port.protocol {
         Protocol::Tcp => "TCP",
         Protocol::Udp => "UDP",

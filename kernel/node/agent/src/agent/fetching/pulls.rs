@@ -26,6 +26,7 @@ pub async fn ensure(
     if let Ok(reference) = image.parse() {
         auths.extend(account_auths(node, desired, &reference).await);
     }
+
     let has_had_image = has_had(node, desired, image);
     let rights = |auths| PullRights {
         auths,
@@ -33,6 +34,7 @@ pub async fn ensure(
         is_restart: is_restart || has_had_image,
     };
     let ensured = node.images.ensure(image, policy, rights(auths), pulling).await;
+
     if ensured.is_err()
         && is_unanswered
         && has_had_image
@@ -52,7 +54,8 @@ pub fn has_run(desired: &Desired) -> bool {
 
 fn statuses(desired: &Desired) -> impl Iterator<Item = &ContainerStatus> {
     desired.pod.status.iter().flat_map(|status| {
-        let (init, main) = (&status.init_container_statuses, &status.container_statuses);
+        let init = &status.init_container_statuses;
+        let main = &status.container_statuses;
         init.iter().chain(main).flatten()
     })
 }
@@ -70,7 +73,8 @@ fn has_had(node: &Node, desired: &Desired, name: &str) -> bool {
 
 /// Returns a source of credentials for each audience that the image's providers want a token for.
 async fn account_auths(node: &Node, desired: &Desired, image: &Reference) -> Vec<Auth> {
-    let (of_node, mut auths) = (&node.config.registries.auth, Vec::new());
+    let of_node = &node.config.registries.auth;
+    let mut auths = Vec::new();
     for audience in of_node.audiences(image) {
         match Box::pin(account(node, desired, audience)).await {
             Ok(account) => auths.push(of_node.for_account(account)),

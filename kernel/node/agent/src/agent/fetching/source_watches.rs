@@ -98,13 +98,15 @@ async fn watch(node: Arc<Node>, key: Key) {
     let selection = rpc::Selection::named(&key);
     let (changes, mut receiver) = mpsc::channel(1);
     let pass_on = async {
-        let (mut known, mut revision) = (None, None);
+        let mut known = None;
+        let mut revision = None;
         while let Some(change) = receiver.recv().await {
             let object = match change {
                 WatchEvent::Applied(object) => Some(*object),
                 WatchEvent::Synced(uids) if !uids.is_empty() => continue,
                 WatchEvent::Synced(_) | WatchEvent::Deleted(_) => None,
             };
+
             let before = revision;
             revision = object.as_ref().map(|object| object.metadata.resource_version);
             if revision < before {
@@ -112,6 +114,7 @@ async fn watch(node: Arc<Node>, key: Key) {
                 node.object_cache.set(key.clone(), None, node.clock.now());
             }
             node.remember(&key, object.as_ref());
+
             // Labels and annotations do not change the generation.
             let version = object.map(|object| (object.metadata.uid, object.metadata.generation));
             if known.as_ref() != Some(&version) {
@@ -120,5 +123,6 @@ async fn watch(node: Arc<Node>, key: Key) {
             }
         }
     };
+
     tokio::join!(list_and_watch(node.plane.clone(), selection, changes), pass_on);
 }

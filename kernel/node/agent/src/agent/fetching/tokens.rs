@@ -12,7 +12,7 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccountTokenProjection, Volume};
-use sampan_api::{ApiError, Reason, key::is_uid, service_account};
+use sampan_api::{ApiError, Reason, key::is_uid, service_account, views::TokenRequestStatus};
 use sampan_atomic_file::Fsync;
 use sampan_client::is_unanswered;
 use serde_json::Value;
@@ -83,12 +83,14 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
         is_complete: true,
         missing: None,
     };
+
     for volume in volumes_of(&pod) {
         let all = projections(volume).filter_map(|part| part.service_account_token.as_ref());
         for (number, wanted) in all.enumerate() {
             let copy = copy_of(node, &dir, volume, number).await;
             let kept = volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path, node));
             let kept = kept.or_else(|| read(copy.as_deref()?, node));
+
             let fetched = match &kept {
                 Some((token, Age::Fresh)) => Ok(token.clone()),
                 _ => request_in_time(node, desired, wanted).await,
@@ -96,6 +98,7 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
             if let (Ok(token), Some(copy)) = (&fetched, copy) {
                 write_copy(copy, token.clone()).await;
             }
+
             let token = match (fetched, kept) {
                 (Ok(token), _) => Some(token),
                 (Err(error), None) if !api_access::is_automatic(volume) => {
@@ -165,6 +168,7 @@ pub async fn prefetch(node: &Node, desired: &Desired, ips: Vec<String>) -> Optio
         .volumes
         .get_or_insert_default();
     volumes.retain(api_access::is_automatic);
+
     let mut tokens = fetch(node, &desired, true)
         .await
         .ok()
@@ -174,7 +178,9 @@ pub async fn prefetch(node: &Node, desired: &Desired, ips: Vec<String>) -> Optio
         ..Sources::default()
     };
     tokens.add_to(&mut sources, node);
-    let (facts, dir) = (node.facts(ips), node.volumes_dir(&desired.uid));
+
+    let facts = node.facts(ips);
+    let dir = node.volumes_dir(&desired.uid);
     let work = move || volumes::update(&tokens.pod, &facts, &sources, &dir);
     sampan_tasks::spawn_blocking(work).await.ok()?.ok()
 }
@@ -207,9 +213,12 @@ fn age(token: &str, now: i64) -> Option<Age> {
     let mut parts = token.split('.').skip(1);
     let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(parts.next()?).ok()?).ok()?;
     parts.next().filter(|signature| signature.len() >= SIGNATURE_LENGTH)?;
+
     // An extended token has the end that was requested in `warnafter`.
     let requested = claims["kubernetes.io"]["warnafter"].as_i64();
-    let (issued, expires) = (claims["iat"].as_i64()?, requested.or(claims["exp"].as_i64())?);
+    let issued = claims["iat"].as_i64()?;
+    let expires = requested.or(claims["exp"].as_i64())?;
+
     let due = issued + ((expires - issued) / 5 * 4).min(MAX_AGE) - UPDATE_PERIOD;
     let is_fresh = (issued - MAX_CLOCK_SKEW..due).contains(&now);
     Some(if is_fresh { Age::Fresh } else { Age::Due })
@@ -233,6 +242,7 @@ pub async fn request_in_time(
     let account = account_name(desired);
     let audience = wanted.audience.as_deref().unwrap_or_default();
     let pod = [desired.namespace.as_str(), desired.name.as_str(), desired.uid.as_str()];
+
     let attempts = async {
         let mut delays = DEFAULT_ACCOUNT_DELAYS.into_iter().filter(|_| account == "default");
         loop {
@@ -248,9 +258,12 @@ pub async fn request_in_time(
             }
         }
     };
+
     let answer = tokio::time::timeout(TIMEOUT, attempts).await;
     let status = answer.map_err(|_| ApiError::unavailable("no server has answered in time"))??;
-    let token = status["token"].as_str().map(str::to_owned);
+
+    let token = TokenRequestStatus::new(&status).token();
+    let token = (!token.is_empty()).then(|| token.to_owned());
     token.ok_or_else(|| ApiError::internal("the answer has no token"))
 }
 

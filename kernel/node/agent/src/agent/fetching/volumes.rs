@@ -31,6 +31,7 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<ImageLayers,
                 "image volumes need root, which this node does not have".to_owned(),
             ));
         }
+
         let image = source.reference.as_deref().unwrap_or_default();
         let policy = source
             .pull_policy
@@ -38,11 +39,14 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<ImageLayers,
             .unwrap_or_else(|| default_pull_policy(image));
         let present = pulls::ensure(node, desired, image, policy, pulls::has_run(desired), || {}).await;
         present.map_err(|error| failed(format!("{}: {}", error.reason, error.message)))?;
+
         let prepared = node.images.prepare(image, &desired.uid).await;
         let Prepared::Container { lowers, .. } = prepared.map_err(|error| failed(error.to_string()))? else {
             return Err(failed(format!("{image} is a Wasm image, which has no root filesystem")));
         };
-        let (dir, name) = (node.volumes_dir(&desired.uid), volume.name.clone());
+
+        let dir = node.volumes_dir(&desired.uid);
+        let name = volume.name.clone();
         let mounted = spawn_blocking(move || volumes::image::mount(&dir, &name, &lowers)).await;
         let mounted = mounted.unwrap_or_else(|error| Err(error.into()));
         let (place, layers) = mounted.map_err(|error| failed(format!("cannot mount {image}: {error}")))?;
@@ -61,12 +65,15 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
             .map_err(|error| error.message)
     };
     let (sources, tokens) = futures::join!(sources, tokens);
+
     let updated = match sources.and_then(|sources| Ok((sources, tokens?))) {
         Ok((mut sources, mut tokens)) => {
             tokens.add_to(&mut sources, &node);
             let Tokens { pod, is_complete, .. } = tokens;
-            let (facts, dir) = (node.facts(ips), node.volumes_dir(&uid));
-            let (node, uid) = (node.clone(), uid.clone());
+            let facts = node.facts(ips);
+            let dir = node.volumes_dir(&uid);
+            let node = node.clone();
+            let uid = uid.clone();
             let work = move || {
                 // Without the directory there is nothing to update: the start of the first container sets up the volumes.
                 !dir.exists()
@@ -81,14 +88,13 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
             false
         }
     };
-    node.report(
-        &uid,
-        if updated {
-            Report::VolumesUpdated
-        } else {
-            Report::VolumesFailed
-        },
-    );
+
+    let report = if updated {
+        Report::VolumesUpdated
+    } else {
+        Report::VolumesFailed
+    };
+    node.report(&uid, report);
 }
 
 /// Compares the pod's local storage with its limits, and reports the result.
@@ -101,6 +107,7 @@ pub async fn measure(node: Arc<Node>, desired: Desired) {
         files: [node.etc_dir(&uid), node.termination_dir(&uid), node.wasm_dir(&uid)],
         held: Default::default(),
     };
+
     let measuring = node.clone();
     let measured = spawn_blocking(move || {
         dirs.held = measuring.held_files(&desired.uid);

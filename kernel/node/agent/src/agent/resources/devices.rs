@@ -43,6 +43,7 @@ pub async fn assign(
             "WASI reaches no devices; use a container image",
         ));
     }
+
     let limits = container
         .resources
         .iter()
@@ -59,6 +60,7 @@ pub async fn assign(
         let field = format!("{first} in resources.limits");
         return Err(refused(&field, "WASI reaches no devices; use a container image"));
     }
+
     let request = Request {
         pod: desired.uid.clone(),
         container: container.name.clone(),
@@ -90,9 +92,12 @@ pub fn apply(
         container,
         ..
     } = builder;
+
     let sandbox = fs::read(node.shim_dir(&desired.uid).join("pod.json")).map_err(not_created)?;
     let sandbox: PodSpec = serde_json::from_slice(&sandbox).map_err(not_created)?;
-    let (variables, mounts) = (container.env.iter().flatten(), container.volume_mounts.iter().flatten());
+
+    let variables = container.env.iter().flatten();
+    let mounts = container.volume_mounts.iter().flatten();
     let recipient = Recipient {
         id: container_hash(&desired.uid, &spec.name, spec.attempt),
         dir: upper.with_file_name("devices"),
@@ -101,6 +106,7 @@ pub fn apply(
         variables: variables.map(|variable| variable.name.clone()).collect(),
         mounts: mounts.map(|mount| mount.mount_path.clone().into()).collect(),
     };
+
     for message in node.devices.apply(edits, spec, &recipient).map_err(not_created)? {
         node.warn(&desired.uid, desired.index_of(&spec.name), "Unsupported", message);
     }

@@ -32,7 +32,8 @@ fn requests(node: &Node, desired: &Desired) -> Vec<Request> {
 /// Allocates for a new pod beside the others.
 pub fn admit(node: &Node, desired: &Desired, pods: &HashMap<String, PodEntry>) -> Result<(), Refusal> {
     let Some(pinning) = &node.pinning else { return Ok(()) };
-    let (requests, mut devices) = (requests(node, desired), Pools::new());
+    let requests = requests(node, desired);
+    let mut devices = Pools::new();
     for resource in requests.iter().flat_map(|one| one.amounts.keys()) {
         let Resource::Device(name) = resource else { continue };
         // The allocator subtracts claims itself, but does not know the devices that were assigned without one.
@@ -87,13 +88,16 @@ pub fn adopt(node: &Node, pods: &HashMap<String, PodEntry>) {
         .stored()
         .inspect_err(|error| tracing::warn!(%error, "cannot read pinning.json: pods are pinned anew"));
     let mut stored = stored.unwrap_or_default();
+
     let mut others = Vec::from_iter(pods.values().filter(|pod| holds_room(pod)));
     others.sort_by_key(|pod| pod.actual.start_time);
     others.retain(|PodEntry { desired, .. }| {
-        let (own, requests) = (stored.remove(&desired.uid), requests(node, desired));
+        let own = stored.remove(&desired.uid);
+        let requests = requests(node, desired);
         !own.is_some_and(|own| pinning.allocator.lock().restore(&desired.uid, &requests, own))
     });
     others.into_iter().for_each(|pod| readmit(node, pod));
+
     for PodEntry { desired, .. } in pods.values().filter(|pod| can_be_pinned(&pod.desired.pod)) {
         if let Err(error) = set_quotas(node, desired) {
             node.warn(
@@ -137,7 +141,8 @@ pub fn before_start(node: &Node, desired: &Desired, container: &str) -> io::Resu
 /// Sets the cpuset again: the shared pool may have changed during the start.
 pub fn after_start(node: &Node, uid: &str) {
     let Some(pinning) = node.pinning.clone() else { return };
-    let (keeper, uid) = (node.keepers.of(uid).map(|keeper| keeper.id.clone()), uid.to_owned());
+    let keeper = node.keepers.of(uid).map(|keeper| keeper.id.clone());
+    let uid = uid.to_owned();
     spawn_blocking(move || pinning.refresh(keeper.as_ref().unwrap_or(&uid), keeper.is_some()));
 }
 

@@ -23,6 +23,7 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
              RestartContainer"
         ));
     }
+
     // Without root there are no cgroups, at the start of a container as now.
     if node.config.rootless {
         return ResizeResult::Done;
@@ -32,6 +33,7 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
         Ok(limits) => shim_limits(&limits),
         Err(error) => return ResizeResult::Infeasible(error.message),
     };
+
     let resized = if let Some(keeper) = node.keepers.of(&desired.uid) {
         let answer = keeper.call(&desired.uid, Request::Resize(limits)).await;
         answer.map(drop).map_err(|error| error.to_string())
@@ -45,6 +47,7 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
             .await
             .unwrap_or_else(|error| Err(error.to_string()))
     };
+
     match resized {
         Ok(()) => ResizeResult::Done,
         Err(error) => ResizeResult::Failed(format!("cannot resize container {name}: {error}")),
@@ -68,7 +71,9 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool, m
     let Some(mut limits) = limits.filter(|_| !node.config.rootless && !desired.is_dormant) else {
         return Ok(());
     };
-    let (cgroup, huge_pages) = (node.cgroup(&desired.uid), huge_pages::of_pod(&desired.pod));
+
+    let cgroup = node.cgroup(&desired.uid);
+    let huge_pages = huge_pages::of_pod(&desired.pod);
     let files = Vec::from_iter(
         desired
             .containers
@@ -76,6 +81,7 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool, m
             .map(|spec| wasm::spec_file(node, &desired.uid, &spec.name)),
     );
     let shim = node.shim_dir(&desired.uid);
+
     let work = move || {
         let _writing = WRITING.lock();
         let runners = min_runners.max(files.iter().filter(|file| file.exists()).count() as u64);
@@ -86,6 +92,7 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool, m
             huge_pages,
             ..shim_limits(&limits)
         };
+
         let written = sampan_shim::limit_pod_cgroup(&cgroup, &limits, before_container);
         // The pod may have been removed just before this has created its cgroup.
         if before_container && crate::runtime::alive(&shim).is_none() {
@@ -93,6 +100,7 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool, m
         }
         written
     };
+
     let written = spawn_blocking(work).await?;
     written.map_err(|error| io::Error::other(format!("cannot set the limits of the pod: {error}")))
 }

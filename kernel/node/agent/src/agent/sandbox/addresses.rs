@@ -49,7 +49,8 @@ pub async fn claim(node: &Arc<Node>, desired: &Desired) -> Result<Addresses, Cla
     let status = desired.pod.status.as_ref();
     let last = status.and_then(|status| status.pod_ip.as_deref()?.parse::<Ipv4Addr>().ok());
     if let Some(address) = last {
-        let (node, pod) = (node.clone(), ipam_pod(desired));
+        let node = node.clone();
+        let pod = ipam_pod(desired);
         spawn_blocking(move || {
             if let Some(network) = &node.network {
                 network.reserve(pod, address);
@@ -65,12 +66,14 @@ pub async fn claim(node: &Arc<Node>, desired: &Desired) -> Result<Addresses, Cla
 /// # Errors
 /// If the disk refuses.
 pub async fn record(node: &Node, uid: &str, addresses: Addresses) -> io::Result<()> {
-    let (pods, dir) = (node.config.pods_dir(), node.pod_dir(uid));
+    let pods = node.config.pods_dir();
+    let dir = node.pod_dir(uid);
     let work = move || {
         if read(&dir) == Some(addresses.v4) {
             return Ok(());
         }
-        let (path, text) = (dir.join(FILE), addresses.v4.to_string());
+        let path = dir.join(FILE);
+        let text = addresses.v4.to_string();
         let temporary = path.with_extension("new");
         sampan_atomic_file::write(&path, &temporary, text.as_bytes(), Fsync::FileAndDirectory)?;
         sampan_atomic_file::sync_dir(&pods)

@@ -28,8 +28,10 @@ use tokio::time::timeout;
 
 /// Adds a pod to its keeper, which is started if the pod is the first.
 pub async fn add(node: &Arc<Node>, desired: &Desired, addresses: Addresses) -> Result<ShimClient, SandboxError> {
-    let (uid, group) = (&desired.uid, group(&node.config, &desired.namespace)?);
+    let uid = &desired.uid;
+    let group = group(&node.config, &desired.namespace)?;
     let keeper = node.keepers.join(uid, group, |id| launch_or_remove(node, id)).await?;
+
     if let Some((network, veth)) = node.network.as_ref().zip(node.config.keeper_veth(&keeper.id, node.mtu)) {
         let recorded = addresses::record(node, uid, addresses).await;
         recorded.map_err(|error| SandboxError::Directory(node.pod_dir(uid), error))?;
@@ -37,6 +39,7 @@ pub async fn add(node: &Arc<Node>, desired: &Desired, addresses: Addresses) -> R
         routed.map_err(io::Error::from)??;
         network.pod_up(node.local_pod(desired, addresses)).await?;
     }
+
     let spec = PodSpec {
         dir: node.shim_dir(uid),
         grace_period: node.config.shutdown_grace.grace_of(desired),
@@ -72,13 +75,15 @@ async fn launch_or_remove(node: &Arc<Node>, id: String) -> Result<Arc<Keeper>, S
 }
 
 async fn launch(node: &Arc<Node>, id: &str) -> Result<Arc<Keeper>, SandboxError> {
-    let (config, mut network) = (&node.config, None);
+    let config = &node.config;
+    let mut network = None;
     if let Some(veth) = config.keeper_veth(id, node.mtu) {
         // Linux removes the namespace with its pair if the agent is killed before the keeper has it.
         let namespace = interfaces::create_namespace().await?;
         veth.connect(namespace.try_clone()?).await?;
         network = Some(namespace);
     }
+
     let spec = sampan_shim::PodSpec {
         namespaces: !config.rootless,
         network_on_stdin: network.is_some(),
@@ -88,6 +93,7 @@ async fn launch(node: &Arc<Node>, id: &str) -> Result<Arc<Keeper>, SandboxError>
     };
     let dir = config.keepers_dir().join(id);
     let process = runtime::launch_keeper(binary(config), &dir, &config.cache, &spec, network).await?;
+
     shim_process::leave_unit(node, process.pid).await;
     node.keepers.connect(id.to_owned()).await.map_err(SandboxError::Connect)
 }
@@ -97,6 +103,7 @@ pub async fn remove(node: &Arc<Node>, uid: &str, keeper: &Keeper) -> io::Result<
     let shutdown = keeper.call(uid, Request::Shim(sampan_shim::Request::Shutdown));
     // A slow keeper still takes this before any later request, such as one for the pod's address.
     let _ = timeout(SHUTDOWN_TIMEOUT, shutdown).await;
+
     // A keeper that has closed its connection may still run the pod.
     if node.keepers.leave(uid, keeper).await || keeper.is_closed() {
         keeper
@@ -105,6 +112,7 @@ pub async fn remove(node: &Arc<Node>, uid: &str, keeper: &Keeper) -> io::Result<
             .await;
         return Ok(());
     }
+
     let addresses = node.addresses.lock().of(uid);
     let Some((veth, addresses)) = node.config.keeper_veth(&keeper.id, node.mtu).zip(addresses) else {
         return Ok(());

@@ -1,15 +1,17 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
-//!
-//! Keeps the invariant N3 of `docs/internals/node.md`.
 pub mod addresses;
 pub mod dormant;
 mod error;
 pub mod shim_process;
+mod teardown;
 mod user_namespace;
+
+pub use teardown::{clear_remains, remove};
 
 use self::{
     error::SandboxError,
-    shim_process::{SHUTDOWN_TIMEOUT, connect, end_shim, leave_unit},
+    shim_process::{connect, leave_unit},
+    teardown::tear_down,
 };
 use super::{
     fetching::{
@@ -26,13 +28,11 @@ use crate::{
 };
 use futures::{FutureExt, TryFutureExt};
 use k8s_openapi::api::core::v1 as core;
-use sampan_atomic_file::ignoring;
 use sampan_images::Kind;
 use sampan_network::{dns, interfaces};
-use sampan_shim::{PodSpec, Request, ShimInfo, UserNamespaceSpec};
+use sampan_shim::{PodSpec, ShimInfo, UserNamespaceSpec};
 use sampan_tasks::spawn_blocking;
 use std::{fs, io, net::Ipv4Addr, sync::Arc};
-use tokio::time::timeout;
 
 /// Creates the sandbox, and reports the result.
 pub async fn create(node: Arc<Node>, desired: Desired) {
@@ -40,12 +40,14 @@ pub async fn create(node: Arc<Node>, desired: Desired) {
     // The large future is allocated only once the pod has its turn.
     let creation = async { Box::pin(try_create(&node, &desired)).await };
     let created = node.turns.creations.run(creation).await;
+
     node.counters.operation("run_podsandbox", begun, created.is_ok());
     if has_own_users(&desired.pod) {
         let mut starts = node.counters.user_namespace_starts.lock();
         starts.all += 1;
         starts.failed += u64::from(created.is_err());
     }
+
     let report = match created {
         Ok(ips) => Report::SandboxReady { ips },
         Err(error) => {
@@ -61,24 +63,19 @@ pub async fn create(node: Arc<Node>, desired: Desired) {
 
 async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, SandboxError> {
     let uid = &desired.uid;
-    let dir = node.pod_dir(uid);
-    if dir.exists() {
+    if node.pod_dir(uid).exists() {
         // The pod existed before, and its processes and mounts may still exist.
         clear_remains(node, uid).await?;
     } else {
         node.identity.pressure.borrow().admit(&desired.pod)?;
     }
-    runtime_class::check(&desired.pod)?;
-    let host_network = desired.is_on_host();
-    if host_network && node.config.rootless {
-        return Err(SandboxError::HostNetworkNeedsRoot);
-    }
-    let own_users = has_own_users(&desired.pod);
-    if own_users && node.config.rootless {
-        return Err(SandboxError::UserNamespaceNeedsRoot);
-    }
+
+    check_support(node, desired)?;
     let annotations = desired.pod.metadata.annotations.clone().unwrap_or_default();
     let bandwidth = interfaces::Bandwidth::of(&annotations)?;
+
+    let host_network = desired.is_on_host();
+    let own_users = has_own_users(&desired.pod);
     // Another thread creates the namespace during the next steps.
     let has_veth = !node.config.rootless && !host_network && !desired.is_dormant;
     let namespace = (has_veth && !own_users).then(interfaces::create_namespace);
@@ -87,19 +84,10 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     } else {
         addresses::claim(node, desired).await?
     };
-    // A frozen disk must not block the threads that report it and carry the traffic of pods.
-    let prepare = {
-        let (node, desired) = (node.clone(), desired.clone());
-        move || {
-            prepare_dir(&node, &desired, addresses).map_err(|error| SandboxError::Directory(dir, error))?;
-            if !node.config.rootless {
-                volumes::set_up_memory(&desired.pod, &node.facts(Vec::new()), &node.volumes_dir(&desired.uid))?;
-            }
-            Ok::<_, SandboxError>(())
-        }
-    };
-    spawn_blocking(prepare).await.map_err(io::Error::from)??;
+
+    prepare_files(node, desired, addresses).await?;
     let images = mount_volumes(node, desired).await?;
+
     let started = async {
         if desired.is_dormant {
             return dormant::add(node, desired, addresses).await;
@@ -114,6 +102,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
             None => Ok(start_shim(node, desired, None, None).await?.0),
         }
     };
+
     // The sandbox does not wait for the token, since no server may answer. That of a dormant pod is so quick that it
     // would cancel most requests, for which a server closes the connection.
     let token = tokens::prefetch(node, desired, addresses.texts()).then(|_| std::future::pending());
@@ -122,9 +111,43 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         never = token, if !desired.is_dormant => never,
         started = started => started?,
     };
+
     let uid = uid.clone();
     let _ = node.inputs.send(AgentEvent::ShimConnected { uid, link });
     Ok(addresses.texts())
+}
+
+/// Checks that this node can give the pod its runtime and its namespaces.
+fn check_support(node: &Node, desired: &Desired) -> Result<(), SandboxError> {
+    runtime_class::check(&desired.pod)?;
+    if desired.is_on_host() && node.config.rootless {
+        return Err(SandboxError::HostNetworkNeedsRoot);
+    }
+    if has_own_users(&desired.pod) && node.config.rootless {
+        return Err(SandboxError::UserNamespaceNeedsRoot);
+    }
+    Ok(())
+}
+
+/// Creates the pod's directory and its volumes in memory, on another thread: a frozen disk must not block those that report it
+/// and carry the traffic of pods.
+async fn prepare_files(
+    node: &Arc<Node>,
+    desired: &Desired,
+    addresses: interfaces::Addresses,
+) -> Result<(), SandboxError> {
+    let node = node.clone();
+    let desired = desired.clone();
+    let prepare = move || {
+        let failed = |error| SandboxError::Directory(node.pod_dir(&desired.uid), error);
+        prepare_dir(&node, &desired, addresses).map_err(failed)?;
+        if !node.config.rootless {
+            volumes::set_up_memory(&desired.pod, &node.facts(Vec::new()), &node.volumes_dir(&desired.uid))?;
+        }
+        Ok::<_, SandboxError>(())
+    };
+
+    spawn_blocking(prepare).await.map_err(io::Error::from)?
 }
 
 /// Starts the pod's shim in a network namespace, and connects that to the node's network.
@@ -142,6 +165,7 @@ async fn start_with_network(
         let link = shim.await?;
         return network.await.map(|()| link);
     }
+
     // Both must end before a failure removes the sandbox.
     let (connected, link) = futures::join!(network, shim);
     connected.and(link)
@@ -154,7 +178,7 @@ async fn start_with_own_users(
     images: ImageLayers,
     veth: interfaces::VethPair,
 ) -> Result<ShimClient, SandboxError> {
-    let first_id = user_namespace::claim_range(node, &desired.uid).await?;
+    let first_id = user_namespace::claim_range(&node.config, &desired.uid).await?;
     let users = UserNamespaceSpec {
         first_id,
         count: node.config.pods.ids_per_pod.0,
@@ -180,6 +204,7 @@ async fn connect_network(
         }
         Ok::<_, SandboxError>(())
     };
+
     // The disk works meanwhile. No container and no status has the addresses before both have ended.
     let (recorded, connected) = futures::join!(recorded, connected);
     recorded.map_err(|error| SandboxError::Directory(node.pod_dir(&desired.uid), error))?;
@@ -209,6 +234,7 @@ async fn start_shim(
         sysctls: crate::pod::sysctls::of(&desired.pod),
         grace_period: node.config.shutdown_grace.grace_of(desired),
     };
+
     let dir = node.shim_dir(uid);
     let template = node.template.as_ref().filter(|_| has_only_wasm(node, desired));
     let shim = runtime::launch(&node.config.shim, template, &dir, &spec, network).await?;
@@ -267,72 +293,4 @@ fn prepare_dir(node: &Node, desired: &Desired, addresses: interfaces::Addresses)
     volumes::set_up_confidential(&desired.pod, &node.volumes_dir(&desired.uid), &memory)?;
     wasm::remove_specs_on_disk(node, desired)?;
     dns::write_files(&desired.pod, addresses, &node.dns, &node.etc_dir(&desired.uid))
-}
-
-/// Removes the sandbox and the volumes of a pod that will not run again, and reports that they are gone. This is
-/// reported even after errors, because the agent removes any remains at its next start.
-pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>) {
-    // The exit codes go with the sandbox. An agent that is killed now finds them in the pod's record.
-    node.records.barrier().await;
-    let begun = std::time::Instant::now();
-    node.turns.removals.run(tear_down(&node, &desired, link)).await;
-    addresses::release(node.clone(), desired.uid.clone()).await;
-    if has_own_users(&desired.pod) {
-        user_namespace::release_range(&node, &desired.uid).await;
-    }
-    node.counters.operation("remove_podsandbox", begun, true);
-    let dir = node.volumes_dir(&desired.uid);
-    if let Ok(Err(error)) = spawn_blocking(move || volumes::remove(&dir)).await {
-        tracing::warn!(uid = desired.uid, %error, "cannot remove the volumes of a pod");
-    }
-    node.storage.unpublish(&desired.pod).await;
-    node.report(&desired.uid, Report::SandboxRemoved);
-}
-
-async fn tear_down(node: &Arc<Node>, desired: &Desired, link: Option<ShimClient>) {
-    let uid = &desired.uid;
-    if let Some(link @ ShimClient::Own(_)) = link {
-        let _ = timeout(SHUTDOWN_TIMEOUT, link.call(Request::Shutdown)).await;
-    }
-    if let Err(error) = clear_remains(node, uid).await {
-        tracing::warn!(uid, %error, "cannot remove everything of a pod");
-    }
-    if let Some(network) = &node.network {
-        network.pod_down(uid);
-    }
-    node.images.release(uid);
-}
-
-/// Ends the pod's shim with its containers, and removes what is outside of their namespaces. Volumes remain for the
-/// next sandbox.
-pub async fn clear_remains(node: &Arc<Node>, uid: &str) -> io::Result<()> {
-    let keeper = node.keepers.of(uid);
-    if let Some(keeper) = &keeper {
-        dormant::remove(node, uid, keeper).await?;
-    }
-    let (node, uid) = (node.clone(), uid.to_owned());
-    let work = move || {
-        let uid = uid.as_str();
-        let shim_dir = node.shim_dir(uid);
-        if let Some(info) = runtime::alive(&shim_dir) {
-            end_shim(info)?;
-        }
-        if node.config.rootless || keeper.is_some() {
-            return remove_dirs(&node, uid);
-        }
-        sampan_shim::sweep_cgroups(&node.cgroup(uid))?;
-        node.runtime_cgroup.remove();
-        node.veth(uid, Ipv4Addr::UNSPECIFIED.into())
-            .disconnect()
-            .map_err(io::Error::other)?;
-        remove_dirs(&node, uid)
-    };
-    spawn_blocking(work).await.map_err(io::Error::other)?
-}
-
-fn remove_dirs(node: &Node, uid: &str) -> io::Result<()> {
-    for dir in [node.shim_dir(uid), node.rootfs_dir(uid), node.termination_dir(uid)] {
-        ignoring(io::ErrorKind::NotFound, fs::remove_dir_all(dir))?;
-    }
-    Ok(())
 }

@@ -23,7 +23,8 @@ pub async fn leave_unit(node: &Node, pid: i32) {
 /// # Errors
 /// If the shim does not answer.
 pub async fn connect(node: &Arc<Node>, uid: &str) -> io::Result<(ShimClient, Vec<sampan_shim::ContainerState>)> {
-    let (inputs, of) = (node.inputs.clone(), uid.to_owned());
+    let inputs = node.inputs.clone();
+    let of = uid.to_owned();
     let on_event = move |event| drop(inputs.send(AgentEvent::ShimEvent { uid: of.clone(), event }));
     node.keepers.watch(uid, &node.shim_dir(uid), on_event).await
 }

@@ -5,19 +5,22 @@
 mod runtime;
 
 use super::{
-    NodeParts, StartError, assemble, directory, follow_endpoints, initial_credentials, node_address, plugin_engine,
-    pod_controller::PodController, spawn_control_plane_tasks,
+    assembly::{NodeParts, assemble, initial_credentials, node_address, plugin_engine},
+    directory,
+    error::StartError,
+    pod_controller::PodController,
+    tasks::{follow_endpoints, spawn_control_plane_tasks},
 };
 use crate::{
     config::AgentConfig,
     control::NodeInfo,
     node::{record::RecordWriter, stored_objects::StoredObjects},
 };
+use sampan_api::views::{DaemonEndpoint, NodeDaemonEndpoints, NodeStatus};
 use sampan_client::ControlPlane;
 use sampan_images::Store;
 use sampan_sandbox::PluginEngine;
 use sampan_tasks::supervision::spawn_loop;
-use serde_json::json;
 use std::{collections::HashMap, sync::Arc};
 
 /// The image store and the Wasm engine that the simulated nodes of a process share.
@@ -46,9 +49,12 @@ impl Simulation {
         // An agent without root leaves the machine's cgroups, mounts and devices alone.
         config.rootless = true;
         std::fs::create_dir_all(config.pods_dir()).map_err(StartError::config)?;
+
         let mut identity = NodeInfo::detect(&config, config.listen, None);
         identity.pod_cidr.clone_from(&config.pod_cidr);
-        identity.status["daemonEndpoints"]["overlayEndpoint"] = json!({"Port": config.overlay.port()});
+        let overlay = DaemonEndpoint::builder().port(u32::from(config.overlay.port()));
+        identity.status[NodeStatus::DAEMON_ENDPOINTS][NodeDaemonEndpoints::OVERLAY_ENDPOINT] = overlay.build();
+
         let credentials = initial_credentials(&config)?;
         let (renewer, asks) = sampan_tls::renewer();
         let parts = NodeParts {
@@ -68,9 +74,11 @@ impl Simulation {
         let (mut node, inputs) = assemble(config, parts).await?;
         node.is_simulated = true;
         let node = Arc::new(node);
+
         spawn_loop(PodController::new(node.clone(), inputs, HashMap::new(), runtime::perform).run());
         let ready_pods = sampan_network::simulate(&node.plane, &node.config.name);
         spawn_loop(follow_endpoints(ready_pods, node.inputs.clone()));
+
         let (_, mut registered) = spawn_control_plane_tasks(&node, asks);
         registered
             .wait_for(|registered| *registered)

@@ -17,7 +17,8 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
         Action::EnsureImage { index } => {
             let name = desired.containers[index].image.clone();
             let id = format!("{name}@{}", Digest::of(name.as_bytes()));
-            let (image, pulled) = (Image { id, name }, None);
+            let image = Image { id, name };
+            let pulled = None;
             Report::ImageReady { index, image, pulled }
         }
         Action::CreateSandbox => match node.addresses.lock().claim(&desired.uid) {
@@ -35,7 +36,8 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             return;
         }
         Action::Stop { index } | Action::Kill { index } => {
-            let (attempt, now) = (entry.actual.containers[index].attempt, node.clock.now());
+            let attempt = entry.actual.containers[index].attempt;
+            let now = node.clock.now();
             let exit = Exit {
                 started_at: now,
                 finished_at: now,
@@ -44,7 +46,8 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             Report::Exited { index, attempt, exit }
         }
         Action::UpdateVolumes => {
-            let (node, desired) = (node.clone(), desired.clone());
+            let node = node.clone();
+            let desired = desired.clone();
             spawn_loop(async move { node.volume_sources(&desired).await.is_ok() });
             Report::VolumesUpdated
         }

@@ -36,11 +36,14 @@ pub async fn start(
     index: Index,
     attempt: u32,
 ) {
-    let (uid, begun) = (desired.uid.clone(), Instant::now());
+    let uid = desired.uid.clone();
+    let begun = Instant::now();
     let own_users = security::has_own_users(&desired.pod);
+
     node.counters.container_start(desired.containers[index].role);
     let started = try_start(&node, desired, link.clone(), ips, index, attempt).await;
     node.counters.operation("start_container", begun, started.is_ok());
+
     if let Err(failure) = started {
         if !node.pod_dir(&uid).exists() {
             // The pod was removed before its image was ready, so the image may have been recorded as used afterwards.
@@ -53,6 +56,7 @@ pub async fn start(
         if own_users && attempt == 0 && matches!(failure, StartFailure::NotStarted(_)) {
             node.counters.user_namespace_starts.lock().failed += 1;
         }
+
         let report = match failure {
             StartFailure::NotStarted(message) => Report::NotStarted {
                 index,
@@ -91,33 +95,17 @@ async fn try_start(
     attempt: u32,
 ) -> Result<(), StartFailure> {
     let link = link.ok_or_else(|| not_created(CallError::Gone))?;
-    let image = desired
-        .container(index)
-        .and_then(|container| container.image.clone())
-        .unwrap_or_default();
+
     let sources = async {
         let wanted = SourceNames::of(&desired.pod);
         let sources = node.sources(&desired.namespace, &wanted).await;
         sources.map_err(|error| missing_sources(node, &desired, &error))
     };
-    let prepared = async {
-        check_rootless(node, &image)?;
-        let prepared = node.images.prepare(&image, &desired.uid).await.map_err(not_created)?;
-        let kind = node.images.compiled.compile(&prepared, |_| {}).await;
-        let kind = kind.map_err(|error| not_created(format!("image \"{image}\" {error}")))?;
-        if let Some(warning) = node.images.compiled.warning(&prepared.digest()) {
-            node.warn(
-                &desired.uid,
-                Some(index),
-                "MissingImports",
-                format!("image \"{image}\": {warning}"),
-            );
-        }
-        Ok::<_, ConfigError>((prepared, kind))
-    };
+    let prepared = prepare_image(node, &desired, index);
     let published = publish_address(node, &desired).map(Ok);
     let (mut tokens, mut sources, (prepared, wasm_kind), ()) =
         futures::try_join!(tokens::fetch(node, &desired, true), sources, prepared, published)?;
+
     tokens.add_to(&mut sources, node);
     if let Some(error) = tokens.missing.take() {
         node.warn(&desired.uid, None, error.reason, error.message);
@@ -126,6 +114,7 @@ async fn try_start(
         node.report(&desired.uid, Report::VolumesFailed);
     }
     desired.pod = tokens.pod;
+
     let container = desired.container(index).cloned().unwrap_or_default();
     let edits = devices::assign(node, &desired, &container, wasm_kind.is_some()).await?;
     let builder = ContainerSpecBuilder {
@@ -137,12 +126,36 @@ async fn try_start(
         sources,
         wasm_kind,
     };
+
     let is_dormant = builder.desired.is_dormant;
     let created = Box::pin(create(&link, builder, prepared, edits, index));
     if is_dormant {
         return node.turns.dormant_starts.run(created).await;
     }
     created.await
+}
+
+/// Unpacks or compiles a container's image. Returns it with its kind of Wasm, which is `None` for the image of a container.
+async fn prepare_image(
+    node: &Node,
+    desired: &Desired,
+    index: Index,
+) -> Result<(Prepared, Option<sampan_wasm::Kind>), ConfigError> {
+    let container = desired.container(index);
+    let image = container
+        .and_then(|container| container.image.as_deref())
+        .unwrap_or_default();
+    check_rootless(node, image)?;
+
+    let prepared = node.images.prepare(image, &desired.uid).await.map_err(not_created)?;
+    let kind = node.images.compiled.compile(&prepared, |_| {}).await;
+    let kind = kind.map_err(|error| not_created(format!("image \"{image}\" {error}")))?;
+
+    if let Some(warning) = node.images.compiled.warning(&prepared.digest()) {
+        let message = format!("image \"{image}\": {warning}");
+        node.warn(&desired.uid, Some(index), "MissingImports", message);
+    }
+    Ok((prepared, kind))
 }
 
 /// Writes the status of a new pod before its first container starts. The policies of other nodes drop the packets of an
@@ -185,13 +198,17 @@ async fn create(
         // The files of the container may be those of the next sandbox by now.
         return Err(not_created(CallError::Gone).into());
     }
-    let (node, container) = (builder.node.clone(), builder.container.clone());
+
+    let node = builder.node.clone();
+    let container = builder.container.clone();
     let uid = builder.desired.uid.clone();
     let warn = |reason: &'static str, message: String| node.warn(&uid, Some(index), reason, message);
     for message in builder.unsupported() {
         warn("Unsupported", message);
     }
-    let (desired, span) = (builder.desired.clone(), tracing::Span::current());
+
+    let desired = builder.desired.clone();
+    let span = tracing::Span::current();
     let is_wasm = builder.wasm_kind.is_some();
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
     let building = spawn_blocking(move || {
@@ -200,6 +217,7 @@ async fn create(
         spec.limits.cpuset = pinning::before_start(&builder.node, &builder.desired, &spec.name).map_err(not_created)?;
         devices::apply(&builder, edits, &mut spec).map(|()| (spec, listen))
     });
+
     // The pod is limited while the spec is built. Several runners can be counted only afterwards.
     let mut limited = resize::limit_pod(&node, &desired, true, is_wasm.into()).await;
     let (spec, listen) = building.await.map_err(not_created)??;

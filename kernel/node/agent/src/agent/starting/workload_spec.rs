@@ -8,8 +8,9 @@ use crate::{
     host,
     pod::{
         ConfigError, env,
+        limits::Limits,
         restrictions::{self, Restriction},
-        security, spin, volumes,
+        runtime_class, security, spin, volumes,
     },
     reconcile::Role,
 };
@@ -25,28 +26,16 @@ impl ContainerSpecBuilder {
     /// If something in the pod's spec is unavailable or invalid.
     pub fn spec(&self, prepared: Prepared) -> Result<(ContainerSpec, Vec<SocketAddr>), ConfigError> {
         let node = &self.node;
-        let is_wasm = self.wasm_kind.is_some();
-        crate::pod::runtime_class::check_image(&self.desired.pod, &self.container.name, self.wasm_kind)?;
+        runtime_class::check_image(&self.desired.pod, &self.container.name, self.wasm_kind)?;
         restrictions::check(&self.desired.pod, &self.container, |one| self.enforces(one))?;
+
         let places = volumes::set_up(&self.desired.pod, &self.facts, &self.sources, &self.volumes_dir()?)?;
         let variables = env::variables(&self.desired.pod, &self.container, &self.facts, &self.sources, &places)?;
         let limits = node.limits(&self.desired, &self.container)?;
-        let log = self.log()?;
-        let base = ContainerSpec {
-            name: self.container.name.clone(),
-            attempt: self.attempt,
-            stdin: self.container.stdin == Some(true),
-            stdin_once: self.container.stdin_once == Some(true),
-            tty: self.container.tty == Some(true),
-            oom_score_adj: limits.oom_score_adj.max(node.oom_floor),
-            log: Some(log),
-            termination_message: Some(self.termination_message()?),
-            apparmor_profile: self.apparmor_profile(is_wasm)?,
-            stop_signal: stop_signal(&self.container, None),
-            stop_order: self.stop_order(),
-            ..ContainerSpec::default()
-        };
-        let (mut image, manifest) = (WasmImage::default(), prepared.digest());
+        let base = self.base_spec(&limits)?;
+
+        let manifest = prepared.digest();
+        let mut image = WasmImage::default();
         let _lease = match prepared {
             Prepared::Container {
                 config,
@@ -66,7 +55,9 @@ impl ContainerSpecBuilder {
                 lease,
                 ..
             } => {
-                (image.config, image.module, image.files) = (*config, module_path, files);
+                image.config = *config;
+                image.module = module_path;
+                image.files = files;
                 lease
             }
             Prepared::Spin {
@@ -79,6 +70,7 @@ impl ContainerSpecBuilder {
                 lease
             }
         };
+
         let runner = Runner {
             builder: self,
             manifest,
@@ -90,9 +82,30 @@ impl ContainerSpecBuilder {
         runner.spec(base)
     }
 
+    /// Returns the part of the spec that is the same for all runtimes.
+    fn base_spec(&self, limits: &Limits) -> Result<ContainerSpec, ConfigError> {
+        let log = self.log()?;
+        Ok(ContainerSpec {
+            name: self.container.name.clone(),
+            attempt: self.attempt,
+            stdin: self.container.stdin == Some(true),
+            stdin_once: self.container.stdin_once == Some(true),
+            tty: self.container.tty == Some(true),
+            oom_score_adj: limits.oom_score_adj.max(self.node.oom_floor),
+            log: Some(log),
+            termination_message: Some(self.termination_message()?),
+            apparmor_profile: self.apparmor_profile(self.wasm_kind.is_some())?,
+            stop_signal: stop_signal(&self.container, None),
+            stop_order: self.stop_order(),
+            ..ContainerSpec::default()
+        })
+    }
+
     /// Returns whether this node enforces a restriction for this container.
     fn enforces(&self, restriction: Restriction) -> bool {
-        let (is_wasm, apparmor) = (self.wasm_kind.is_some(), || self.node.apparmor.support());
+        let is_wasm = self.wasm_kind.is_some();
+        let apparmor = || self.node.apparmor.support();
+
         match restriction {
             // The default confinement of Wasm is its sandbox.
             Restriction::DefaultAppArmorProfile => is_wasm || matches!(apparmor(), Support::Parser(_)),

@@ -51,15 +51,18 @@ pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
     if !config.pods_dir().exists() {
         return Ok(());
     }
+
     let (_lock, store) = directory::claim(&config.data).await?;
     if let Some(range) = directory::last_pod_range(&config) {
         config.pod_cidr = range;
     }
+
     let dirs = directory::pod_dirs(&config);
     let keepers = Keepers::find(config.keepers_dir()).await;
     let recorded = |dir: &PathBuf| Some((dir.clone(), Desired::new(Arc::new(PodRecord::read(dir)?.pod))));
     let pods = Vec::from_iter(dirs.iter().filter_map(recorded));
     stop_pods(&config, &store, &keepers, &pods).await;
+
     let ids = keepers.ids_on_disk();
     // Without pods they end with their connections.
     drop(keepers);
@@ -90,7 +93,8 @@ pub async fn stop_pods(config: &AgentConfig, store: &Store, keepers: &Keepers, p
 /// Stops the containers of a pod and ends its shim. Returns `None` if the pod has no shim that answers.
 async fn stop_pod(config: &AgentConfig, store: &Store, keepers: &Keepers, dir: &Path, desired: Desired) -> Option<()> {
     let (reports, mut inbox) = mpsc::unbounded_channel();
-    let (of, sender) = (desired.clone(), reports.clone());
+    let of = desired.clone();
+    let sender = reports.clone();
     let on_event = move |event| {
         let report = match event {
             ShimEvent::Event(event) => actions::report_of(&of, &event, |at| at),
@@ -101,6 +105,7 @@ async fn stop_pod(config: &AgentConfig, store: &Store, keepers: &Keepers, dir: &
             let _ = sender.send(report);
         }
     };
+
     let shim_dir = dir.join("shim");
     let connected = timeout(
         shim_process::SHUTDOWN_TIMEOUT,
@@ -108,7 +113,9 @@ async fn stop_pod(config: &AgentConfig, store: &Store, keepers: &Keepers, dir: &
     )
     .await;
     let (link, states) = connected.ok()?.ok()?;
-    let (clock, status) = (Clock::new(), desired.pod.status.clone().unwrap_or_default());
+
+    let clock = Clock::new();
+    let status = desired.pod.status.clone().unwrap_or_default();
     let survivors = adopt::survivors(&desired, &states);
     let mut actual = reconcile::restore(&desired, &status, survivors, true, clock.now());
     actual.shut_down(
@@ -116,10 +123,12 @@ async fn stop_pod(config: &AgentConfig, store: &Store, keepers: &Keepers, dir: &
         config.shutdown_grace.grace_of(&desired),
         clock.now(),
     );
+
     while actual.sandbox == Sandbox::Ready {
         let step = reconcile::reconcile(&desired, &mut actual, clock.now());
         for action in step.actions {
-            let (desired, link) = (desired.clone(), Some(link.clone()));
+            let desired = desired.clone();
+            let link = Some(link.clone());
             match action {
                 Action::Stop { index } => actions::stop(store, desired, link, index).await,
                 Action::Kill { index } => actions::signal(desired, link, index, libc::SIGKILL).await,
@@ -131,11 +140,13 @@ async fn stop_pod(config: &AgentConfig, store: &Store, keepers: &Keepers, dir: &
                 _ => {}
             }
         }
+
         let wait = Duration::from_millis(step.wake_at.map_or(0, |at| at.saturating_sub(clock.now())));
         if let Ok(Some(report)) = timeout(wait, inbox.recv()).await {
             reconcile::apply_report(&desired, &mut actual, report, clock.now());
         }
     }
+
     let _ = timeout(shim_process::SHUTDOWN_TIMEOUT, link.call(Request::Shutdown)).await;
     Some(())
 }
@@ -151,17 +162,20 @@ fn remove_remains(config: &AgentConfig, keepers: &[String], pods: &[PathBuf]) ->
         let removed = remove_pod(config, dir);
         failures.extend(removed.err().map(|error| format!("{}: {error}", dir.display())));
     }
+
     let removed = stored_objects::remove_all(&config.data);
     failures.extend(
         removed
             .err()
             .map(|error| format!("the stored objects of pods: {error}")),
     );
+
     if !config.rootless {
         let swept = interfaces::sweep(&config.data.to_string_lossy(), |_| false);
         failures.extend(swept.err().map(|error| format!("the interfaces of pods: {error}")));
     }
     sweep_network(config);
+
     let unmounted = sampan_storage::unmount_volumes(&config.storage());
     failures.extend(unmounted.err().map(|error| format!("the mounts of volumes: {error}")));
     directory::remove_cgroups(config);

@@ -1,12 +1,16 @@
 //! Wasm containers: the pod's shim runs `sampan __wasm`, a separate process for one component.
+mod process;
 mod root;
 
-use self::root::{Root, RootAccess, VolumeMount, bind_token};
+use self::{
+    process::{DEFAULT_PORT, arguments, listen, spin_port, trust_variables},
+    root::{Root, RootAccess, VolumeMount, bind_token},
+};
 use super::container_spec::{self, ContainerSpecBuilder, not_created, shim_limits};
 use crate::{
     node::Node,
     pod::{
-        self, ConfigError, command, digest_of, env,
+        self, ConfigError, digest_of, env,
         limits::Limits,
         security::{self, SecuritySettings},
         spin,
@@ -14,9 +18,8 @@ use crate::{
     },
     reconcile::Desired,
 };
-use k8s_openapi::api::core::v1::Container;
 use sampan_atomic_file::{Fsync, ignoring};
-use sampan_images::{Digest, ImageConfig, Reference};
+use sampan_images::{Digest, ImageConfig};
 use sampan_network::dns;
 use sampan_shim::{ContainerSpec, Rootfs, User};
 use sampan_wasm::{Dormant, KeyValueSpec, Kind, Mount, Proxies, Route, WorkloadSpec};
@@ -24,17 +27,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, Read},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
 /// Memory of the runner itself, in bytes. It is added to the container's limit, which counts for the component alone.
 pub const RUNNER_MEMORY: u64 = 64 << 20;
-/// Port of an HTTP component whose container names none.
-const DEFAULT_PORT: u16 = 8080;
-/// As [`DEFAULT_PORT`] for a Spin application, which has this port in SpinKube.
-const SPIN_PORT: u16 = 80;
 /// User and group of a container with `runAsNonRoot` if neither its pod nor its image names one: an artifact cannot.
 const NOBODY: &str = "65534:65534";
 /// Time without a request after which a dormant pod sleeps, unless it names one.
@@ -78,9 +77,11 @@ impl Runner<'_> {
         pod::wasm::check(&desired.pod, container)?;
         let security = security::settings(&desired.pod, container)?;
         let (user, home) = self.user(&security)?;
+
         let file = spec_file(node, &desired.uid, &container.name);
         let failed = |error: io::Error| not_created(format!("{}: {error}", file.display()));
         create_within_pod(&node.wasm_dir(&desired.uid)).map_err(failed)?;
+
         let mut workload = self.workload(&base, &security, home.as_deref())?;
         workload.user = Some(user.uid).filter(|uid| *uid != 0);
         self.apply_annotations(&mut workload)?;
@@ -91,6 +92,7 @@ impl Runner<'_> {
         let given = workload.give_mounts_to_routes(self.variables);
         given.map_err(|error| ConfigError::config(error.to_string()))?;
         let mounts = self.bind_mounts(&mut workload);
+
         let text = serde_json::to_vec(&workload).map_err(not_created)?;
         if text.len() > MAX_SPEC {
             let message = "the environment, arguments, routes and migrations of a Wasm container are larger than 4 MiB";
@@ -98,9 +100,11 @@ impl Runner<'_> {
         }
         volumes::memory::restore(&node.volumes_dir(&desired.uid)).map_err(failed)?;
         sampan_atomic_file::write(&file, &file.with_extension("json.new"), &text, Fsync::Nothing).map_err(failed)?;
+
         let mut capabilities = pod::wasm::capabilities(&security);
         // The runner opens the node's files as root. Then it becomes the container's user, and loses all capabilities.
         capabilities.extend(workload.user.map(|_| "CAP_SETUID".to_owned()));
+
         let sampan = fs::canonicalize(&node.config.sampan).unwrap_or_else(|_| node.config.sampan.clone());
         let text = |path: PathBuf| path.to_string_lossy().into_owned();
         let spec = ContainerSpec {
@@ -119,8 +123,10 @@ impl Runner<'_> {
 
     fn make_dormant(&self, workload: &mut WorkloadSpec) -> Result<(), ConfigError> {
         spin::check_dormant(&workload.routes)?;
-        let (node, desired) = (&self.builder.node, &self.builder.desired);
+        let node = &self.builder.node;
+        let desired = &self.builder.desired;
         let idle = pod::wasm::settings(&desired.pod)?.idle_seconds;
+
         let own: Vec<IpAddr> = self
             .builder
             .facts
@@ -132,11 +138,13 @@ impl Runner<'_> {
         let ports: BTreeSet<u16> = workload.listen.iter().map(SocketAddr::port).collect();
         let at_each = |port: u16| own.iter().map(move |ip| SocketAddr::new(*ip, port));
         workload.listen = ports.into_iter().flat_map(at_each).collect();
+
         workload.dormant = Some(Dormant {
             idle_ms: u64::from(idle.unwrap_or(DEFAULT_IDLE_SECONDS)) * 1000,
             addresses: if node.config.rootless { Vec::new() } else { own },
             etc: node.etc_dir(&desired.uid),
         });
+
         // Without a digest, each wake would read the module.
         if workload.digest.is_none() && workload.routes.is_empty() {
             let module = fs::read(&workload.module).map_err(not_created)?;
@@ -169,11 +177,13 @@ impl Runner<'_> {
     fn user(&self, security: &SecuritySettings) -> Result<(User, Option<String>), ConfigError> {
         let builder = self.builder;
         if builder.node.config.rootless {
-            let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+            let user = rustix::process::geteuid().as_raw();
+            let group = rustix::process::getegid().as_raw();
             pod::wasm::check_rootless(&builder.desired.pod, security, (user, group))?;
             security::check_user(security, user, &builder.container.name)?;
             return Ok((User::default(), None));
         }
+
         let mut config = self.image.config.clone();
         if security.non_root && config.user.is_empty() {
             config.user = NOBODY.to_owned();
@@ -190,9 +200,12 @@ impl Runner<'_> {
         security: &SecuritySettings,
         home: Option<&str>,
     ) -> Result<WorkloadSpec, ConfigError> {
-        let (builder, image) = (self.builder, &self.image);
-        let (node, container) = (&builder.node, &builder.container);
+        let builder = self.builder;
+        let image = &self.image;
+        let node = &builder.node;
+        let container = &builder.container;
         let working_dir = self.working_dir()?;
+
         let mut defaults = vec![format!("HOME={}", home.unwrap_or("/"))];
         defaults.extend(base.tty.then(|| "TERM=xterm".to_owned()));
         defaults.extend(working_dir.iter().map(|dir| format!("PWD={dir}")));
@@ -202,6 +215,7 @@ impl Runner<'_> {
             self.variables,
             &dns::hostname(&builder.desired.pod, &node.dns),
         );
+
         let mut port = DEFAULT_PORT;
         let mut access = if security.read_only_root {
             RootAccess::ReadOnly
@@ -214,6 +228,7 @@ impl Runner<'_> {
             port = spin_port(self.variables, node.config.rootless);
             access = RootAccess::OfRoutes;
         }
+
         let message = node.termination_dir(&builder.desired.uid).join(&container.name);
         let message_path = container_spec::message_path(container);
         let root = Root {
@@ -224,6 +239,7 @@ impl Runner<'_> {
             message: (&message, &message_path),
         };
         let mounts = root.create(self.volume_mounts()?)?;
+
         let mut args = arguments(container, &image.config, self.variables).into_iter();
         Ok(WorkloadSpec {
             digest: digest_of(&image.module),
@@ -253,7 +269,8 @@ impl Runner<'_> {
     }
 
     fn volume_mounts(&self) -> Result<Vec<VolumeMount>, ConfigError> {
-        let (container, spec) = (&self.builder.container, &self.builder.desired.pod.spec);
+        let container = &self.builder.container;
+        let spec = &self.builder.desired.pod.spec;
         let may_be_copied = |name: &str| {
             let mut all = spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
             all.any(|volume| volume.name == name && volumes::is_plain_config(volume))
@@ -275,7 +292,7 @@ impl Runner<'_> {
     fn apply_annotations(&self, workload: &mut WorkloadSpec) -> Result<(), ConfigError> {
         let builder = self.builder;
         let settings = pod::wasm::settings(&builder.desired.pod)?;
-        // For a command, such as an init container beside the server, the deadline would limit the whole run.
+        // For a such as an init container beside the server, the deadline would limit the whole run.
         if builder.wasm_kind == Some(Kind::Server) {
             workload.counts = Some(
                 builder
@@ -288,6 +305,7 @@ impl Runner<'_> {
                 .request_timeout_seconds
                 .map(|seconds| u64::from(seconds) * 1000);
         }
+
         workload.sqlite = pod::wasm::sqlite(&settings, self.places, &workload.routes)?;
         workload.allowed_hosts = settings.allowed_hosts;
         workload.key_value = match (&settings.key_value, self.former_store(workload)) {
@@ -319,13 +337,6 @@ fn is_core_module(module: &Path) -> bool {
     read.is_ok() && header == *b"\0asm\x01\0\0\0"
 }
 
-/// Returns the port of a Spin application whose container names none. A node without root cannot open port 80.
-fn spin_port(variables: &BTreeMap<String, String>, rootless: bool) -> u16 {
-    let address = variables.get("SPIN_HTTP_LISTEN_ADDR");
-    let port = address.and_then(|address| address.rsplit_once(':')?.1.parse().ok());
-    port.unwrap_or(if rootless { DEFAULT_PORT } else { SPIN_PORT })
-}
-
 /// Returns the path of the runner's configuration, which only Wasm containers have. It has Secrets, and so is in memory.
 pub fn spec_file(node: &Node, uid: &str, container: &str) -> PathBuf {
     let dir = volumes::memory::path(&node.volumes_dir(uid)).unwrap_or_else(|| node.wasm_dir(uid));
@@ -350,103 +361,5 @@ pub fn runner_limits(node: &Node, limits: &Limits) -> sampan_shim::Limits {
     sampan_shim::Limits {
         memory: limits.memory.map(|memory| memory.saturating_add(RUNNER_MEMORY)),
         ..shim_limits(limits)
-    }
-}
-
-/// Returns the program's name and arguments, as for any container. An image without a command has its own name as the
-/// entrypoint.
-fn arguments(container: &Container, image: &ImageConfig, variables: &BTreeMap<String, String>) -> Vec<String> {
-    let reference = container.image.as_ref().and_then(|name| name.parse::<Reference>().ok());
-    let name = reference
-        .as_ref()
-        .and_then(|image| image.repository().rsplit('/').next());
-    let name = name.unwrap_or(&container.name).to_owned();
-    let mut words = if image.entrypoint.is_empty() && image.cmd.is_empty() {
-        command::arguments(container, (std::slice::from_ref(&name), &[]), variables)
-    } else {
-        command::arguments(container, (&image.entrypoint, &image.cmd), variables)
-    };
-    // As `argv[0]`, a flag would be ignored without an error.
-    if words.first().is_some_and(|first| first.starts_with('-')) {
-        words.insert(0, name);
-    }
-    words
-}
-
-/// Returns the agent's variables that name the node's certificate authorities, for the runner's HTTPS.
-fn trust_variables() -> BTreeMap<String, String> {
-    let set = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-    ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter_map(set).collect()
-}
-
-/// Returns the component's listen addresses: all addresses of the pod's network, or only the pod's own if it is on the
-/// loopback.
-fn listen(container: &Container, pod_ips: &[String], rootless: bool, default_port: u16) -> Vec<SocketAddr> {
-    let tcp = |protocol: Option<&str>| matches!(protocol, None | Some("" | "TCP"));
-    let named = container
-        .ports
-        .iter()
-        .flatten()
-        .filter(|port| tcp(port.protocol.as_deref()));
-    let mut ports: Vec<u16> = named
-        .filter_map(|port| u16::try_from(port.container_port).ok())
-        .collect();
-    if ports.is_empty() {
-        ports.push(default_port);
-    }
-    let own: Vec<IpAddr> = pod_ips.iter().filter_map(|ip| ip.parse().ok()).collect();
-    let address = match own.first() {
-        _ if rootless => own.first().copied().unwrap_or(Ipv4Addr::LOCALHOST.into()),
-        // A socket on IPv6's unspecified address also accepts IPv4.
-        _ if own.iter().any(IpAddr::is_ipv6) => Ipv6Addr::UNSPECIFIED.into(),
-        _ => Ipv4Addr::UNSPECIFIED.into(),
-    };
-    ports.into_iter().map(|port| SocketAddr::new(address, port)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn arguments_are_those_of_a_container() {
-        let of = |image: &ImageConfig, command: &[&str], args: &[&str]| {
-            let container = json!({"name": "c", "image": "r.example/team/tool:1", "command": command, "args": args});
-            arguments(&serde_json::from_value(container).unwrap(), image, &BTreeMap::new())
-        };
-        let mut image = ImageConfig::default();
-        assert_eq!(of(&image, &[], &["-v"]), ["tool", "-v"]);
-        assert_eq!(of(&image, &["/app.wasm"], &["-v"]), ["/app.wasm", "-v"]);
-        assert_eq!(of(&image, &["--dry-run"], &["x"]), ["tool", "--dry-run", "x"]);
-        (image.entrypoint, image.cmd) = (vec!["/main.wasm".into()], vec!["serve".into()]);
-        assert_eq!(of(&image, &[], &[]), ["/main.wasm", "serve"]);
-    }
-
-    #[test]
-    fn served_on_the_containers_ports() {
-        let of = |ips: &[&str], ports: serde_json::Value, rootless| {
-            let container = serde_json::from_value(json!({"name": "c", "ports": ports})).unwrap();
-            let ips: Vec<String> = ips.iter().map(ToString::to_string).collect();
-            listen(&container, &ips, rootless, DEFAULT_PORT)
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(" ")
-        };
-        let ports = json!([{"containerPort": 53, "protocol": "UDP"}, {"containerPort": 8000}, {"containerPort": 8001}]);
-        assert_eq!(of(&["10.42.0.7"], ports, false), "0.0.0.0:8000 0.0.0.0:8001");
-        assert_eq!(of(&["127.5.6.7"], json!([]), true), "127.5.6.7:8080");
-        assert_eq!(of(&["10.42.0.7", "fd42::7"], json!([]), false), "[::]:8080");
-    }
-
-    #[test]
-    fn a_spin_application_has_the_port_of_spinkube() {
-        let named = BTreeMap::from([("SPIN_HTTP_LISTEN_ADDR".to_owned(), "[::]:3000".to_owned())]);
-        assert_eq!(spin_port(&named, false), 3000);
-        assert_eq!(
-            [false, true].map(|rootless| spin_port(&BTreeMap::new(), rootless)),
-            [80, 8080]
-        );
     }
 }

@@ -54,6 +54,7 @@ impl Root<'_> {
         let mut mounts: Vec<Mount> = directories.into_iter().map(|one| one.mount).collect();
         let covers = |path: &str| mounts.iter().any(|mount| Path::new(path).starts_with(&mount.guest));
         let is_in_root = |path: &str| self.access != RootAccess::OfRoutes && !covers(path);
+
         let mut own = Vec::new();
         if is_in_root("/") {
             make_dir(root).map_err(failed)?;
@@ -66,6 +67,7 @@ impl Root<'_> {
             // The image may have a link there, which stays.
             let _ = sub_path(root, dir.trim_start_matches('/'));
         }
+
         for VolumeMount { mount, may_be_copied } in &files {
             if !(*may_be_copied && is_in_root(&mount.guest)) {
                 let field = format!("a single file as the volumeMount at {}", mount.guest);
@@ -77,6 +79,7 @@ impl Root<'_> {
             let placed = free_place(root, &mount.guest).and_then(|place| copy_entry(&mount.host, &place));
             placed.map_err(failed)?;
         }
+
         // A hard link, because the shim must not read a path that the component can replace.
         let (message, path) = self.message;
         if self.access == RootAccess::Writable && is_in_root(path) {
@@ -90,6 +93,7 @@ impl Root<'_> {
             linked.map_err(failed)?;
             own.push(directory(dev, "/dev", false));
         }
+
         mounts.extend(own);
         mounts.sort_by_key(|mount| mount.guest != "/");
         Ok(mounts)

@@ -36,6 +36,7 @@ pub fn set(config: &AgentConfig, limits: IngressLimits) {
 
 /// Stores each change, for as long as the future is polled.
 pub async fn store(config: &AgentConfig) {
-    let (path, changes) = (config.data.join(FILE), config.ingress_limits.subscribe());
+    let path = config.data.join(FILE);
+    let changes = config.ingress_limits.subscribe();
     keep_stored(path, text(config), changes, || text(config)).await;
 }

@@ -22,10 +22,12 @@ async fn pass_on(
     mut changes: mpsc::Receiver<WatchEvent>,
     inputs: mpsc::UnboundedSender<AgentEvent>,
 ) -> Option<()> {
-    let (mut is_synced, mut unscheduled) = (false, Vec::<Box<Object>>::new());
+    let mut is_synced = false;
+    let mut unscheduled = Vec::<Box<Object>>::new();
     loop {
         let change = changes.recv().await?;
         is_synced |= matches!(change, WatchEvent::Synced(_));
+
         // A list that breaks off and begins again may outdate the pods that are held back.
         unscheduled.retain(|held| match &change {
             WatchEvent::Applied(pod) | WatchEvent::Deleted(pod) => pod.metadata.uid != held.metadata.uid,
@@ -36,6 +38,7 @@ async fn pass_on(
             // `Synced` has the uids of those pods too, so it ends none of them.
             change => inputs.send(AgentEvent::Change(change)).ok()?,
         }
+
         // Only the whole list tells which pods have room here. A watch of the node could lag behind a new label.
         if is_synced && !unscheduled.is_empty() {
             let found = timeout(NODE_TIMEOUT, plane.get(&node))

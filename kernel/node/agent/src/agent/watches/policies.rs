@@ -1,14 +1,11 @@
 //! Passes the NetworkPolicies to the main loop of a node without root, which runs no pod that they restrict.
-use crate::{
-    node::{Node, event::AgentEvent},
-    pod::network_policies::Policy,
-};
+use crate::{node::event::AgentEvent, pod::network_policies::Policy};
 use sampan_api::rpc::Selection;
-use sampan_client::{WatchEvent, watch_revisions};
-use std::{collections::BTreeMap, sync::Arc};
+use sampan_client::{ControlPlane, WatchEvent, watch_revisions};
+use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 
-pub async fn follow(node: Arc<Node>) {
+pub async fn follow(plane: ControlPlane, inputs: mpsc::UnboundedSender<AgentEvent>) {
     let (revisions, mut receiver) = mpsc::channel::<Vec<WatchEvent>>(1);
     let pass_on = async {
         let mut by_uid = BTreeMap::new();
@@ -22,11 +19,10 @@ pub async fn follow(node: Arc<Node>) {
                     WatchEvent::Synced(uids) => by_uid.retain(|uid, _| uids.contains(uid)),
                 }
             }
-            let _ = node
-                .inputs
-                .send(AgentEvent::Policies(by_uid.values().cloned().collect()));
+            let _ = inputs.send(AgentEvent::Policies(by_uid.values().cloned().collect()));
         }
     };
+
     let selection = Selection::of("networkpolicies.networking.k8s.io");
-    tokio::join!(watch_revisions(node.plane.clone(), selection, revisions), pass_on);
+    tokio::join!(watch_revisions(plane, selection, revisions), pass_on);
 }

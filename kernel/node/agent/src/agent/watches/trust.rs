@@ -50,13 +50,17 @@ pub async fn follow_trust(node: Arc<Node>) {
             retry.wait().await;
         }
     };
-    let (config, credentials) = (&node.config, &node.credentials);
+
+    let config = &node.config;
+    let credentials = &node.credentials;
     let json = || serde_json::json!(*credentials.revocations().borrow()).to_string();
     let revocations = keep_stored(config.data.join(FILE), json(), credentials.revocations(), json);
     let revocations = futures::future::join(revocations, storing_signed);
+
     let pem = || credentials.authority_pem();
     let store = |path| keep_stored(path, pem(), credentials.pairs(), pem);
     let authorities = OptionFuture::from(config.authority_file.clone().map(store));
+
     // Side by side, so that a stalled disk delays no revocation.
     join4(revocations, authorities, ingress_limits::store(config), following).await;
 }
@@ -78,12 +82,14 @@ async fn follow(node: &Node, signed: &watch::Sender<String>) -> Result<(), ApiEr
 fn apply(node: &Node, update: rpc::TrustUpdate) {
     let limits = update.kept_defaults.unwrap_or_default().names;
     ingress_limits::set(&node.config, IngressLimits::of_names(&limits));
+
     let revocations = update.revocations.into_iter().map(|one| Revocation {
         user: one.user,
         generation: one.generation,
         lineage: one.lineage,
     });
     node.credentials.set_revocations(Vec::from_iter(revocations).into());
+
     let is_new = *node.token_key.lock() != update.token_key || node.credentials.authority_pem() != update.ca_pem;
     *node.token_key.lock() = update.token_key;
     if let Err(error) = node.credentials.set_authorities(&update.ca_pem) {
