@@ -96,7 +96,8 @@ impl Clock {
         offsets.server_ms = Some(offset_ms);
         let skew_ms = unix_millis().wrapping_sub(server_ms).cast_signed();
         if skew_ms.unsigned_abs() > MAX_SKEW_MS {
-            let (by, side) = (rounded(skew_ms), if skew_ms < 0 { "behind" } else { "ahead of" });
+            let by = rounded(skew_ms);
+            let side = if skew_ms < 0 { "behind" } else { "ahead of" };
             tracing::warn!("this machine's clock is {by:#} {side} the server's: synchronise the clocks");
         }
     }

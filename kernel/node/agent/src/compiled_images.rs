@@ -86,7 +86,9 @@ impl CompiledImages {
                 .collect(),
         };
         let cell = self.kinds.lock().entry(prepared.digest()).or_default().clone();
-        let (images, begun, progress) = (self.clone(), Instant::now(), &progress);
+        let images = self.clone();
+        let begun = Instant::now();
+        let progress = &progress;
         let mut kind = pin!(cell.get_or_try_init(move || async move {
             let ended = spawn_blocking(move || images.compile_all(&modules)).await;
             let (kind, has_compiled) = ended.map_err(|error| CannotRun(error.to_string()))??;
@@ -108,7 +110,9 @@ impl CompiledImages {
             Some(id) => format!("component {id:?}: {reason}"),
             None => reason,
         };
-        let (mut kind, mut warnings, mut has_compiled) = (Kind::Server, Vec::new(), false);
+        let mut kind = Kind::Server;
+        let mut warnings = Vec::new();
+        let mut has_compiled = false;
         // All are checked first, since that takes a fraction of the time of a compilation.
         for (id, path) in modules {
             let checked = check(path).map_err(|reason| CannotRun(named(id, reason)))?;

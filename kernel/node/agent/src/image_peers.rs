@@ -76,7 +76,8 @@ impl ImagePeers {
     }
 
     async fn find(&self, request: rpc::FindImageRequest) -> Result<(Option<rpc::LoadedImage>, Vec<Peer>), ApiError> {
-        let (image, mut sources) = (request.image.clone(), self.plane.image_sources());
+        let image = request.image.clone();
+        let mut sources = self.plane.image_sources();
         let found = tokio::time::timeout(FIND_TIMEOUT, sources.find(request)).await;
         let found = found
             .map_err(|_| ApiError::unavailable("no server answers"))??
@@ -97,7 +98,9 @@ impl ImagePeers {
         let client = BlobsClient::new(grpc::Connector::new(dialer).connect_lazy(&endpoint));
         let image = image.to_owned();
         let open = move |digest: Digest, offset| -> Chunks {
-            let (mut client, image, digest) = (client.clone(), image.clone(), digest.to_string());
+            let mut client = client.clone();
+            let image = image.clone();
+            let digest = digest.to_string();
             let call = async move { client.get(rpc::GetBlobRequest { image, digest, offset }).await };
             let chunks = stream::once(call).map_ok(tonic::Response::into_inner).try_flatten();
             chunks

@@ -54,7 +54,8 @@ pub(crate) fn measure(node: &Node) -> Vec<Shortage> {
 /// Watches the node's resources, forever.
 pub(crate) async fn monitor(node: Arc<Node>) {
     let mut images = ImageCollector::default();
-    let (mut collected, mut named) = (Instant::now(), None::<Instant>);
+    let mut collected = Instant::now();
+    let mut named = None::<Instant>;
     let is_of_disk = |shortage: &Shortage| shortage.signal.is_of_disk();
     let lacks_disk = || shortages(&node).iter().any(is_of_disk);
     loop {

@@ -16,7 +16,8 @@ impl ImageCollector {
     /// Those beyond the maximum age go in any case.
     pub async fn collect(&mut self, node: &Node, min_age: Millis, is_full: impl Fn() -> bool) {
         let Some(in_use) = needed(node).await else { return };
-        let (now, mut images) = (node.clock.now(), node.images.store.list());
+        let now = node.clock.now();
+        let mut images = node.images.store.list();
         let last_needed = |image: &Image| {
             let known = self
                 .0
@@ -25,7 +26,8 @@ impl ImageCollector {
             (image.manifest, known.copied().unwrap_or(now))
         };
         self.0 = images.iter().map(last_needed).collect();
-        let (shared, known) = (node.images.clone(), in_use.clone());
+        let shared = node.images.clone();
+        let known = in_use.clone();
         // A pod may have started meanwhile.
         let _ = sampan_tasks::spawn_blocking(move || shared.pinned.retain(|| &known | &shared.used())).await;
         let max_age = node.config.pressure.max_image_age;

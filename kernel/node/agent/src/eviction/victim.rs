@@ -33,7 +33,8 @@ pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Optio
 /// uses more than is left remains: it may be about to take the rest.
 fn worth_evicting(mut pods: Vec<(&Desired, u64)>, shortage: Shortage) -> Vec<(&Desired, u64)> {
     pods.retain(|(desired, _)| !is_critical(&desired.pod));
-    let (available, threshold) = (shortage.available, shortage.threshold);
+    let available = shortage.available;
+    let threshold = shortage.threshold;
     if shortage.signal.is_of_disk()
         && pods.iter().map(|(_, used)| used).sum::<u64>() < threshold.saturating_sub(available)
     {

@@ -69,7 +69,8 @@ impl Request<'_> {
             return Ok(None);
         };
 
-        let (begun, mut retry) = (Instant::now(), Backoff::default());
+        let begun = Instant::now();
+        let mut retry = Backoff::default();
         retry.limit(MAX_RETRY_DELAY);
         loop {
             match peers.record(self.name, self.reference).await {
@@ -93,10 +94,14 @@ impl Request<'_> {
         mut record: Record,
         pulling: impl FnOnce() + Send,
     ) -> Result<PresentImage, ImagePullError> {
-        let (store, reference, begun) = (&self.images.store, self.reference, Instant::now());
-        let (mut copy, mut failures) = (None, String::new());
+        let store = &self.images.store;
+        let reference = self.reference;
+        let begun = Instant::now();
+        let mut copy = None;
+        let mut failures = String::new();
         if !store.resolve(reference).is_some_and(|own| record.matches(&own)) {
-            let (digests, peers) = ([record.digest, record.manifest], std::mem::take(&mut record.peers));
+            let digests = [record.digest, record.manifest];
+            let peers = std::mem::take(&mut record.peers);
             match store
                 .copy_from_peers(reference, digests, peers, !self.images.rootless)
                 .await

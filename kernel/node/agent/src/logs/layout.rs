@@ -116,7 +116,8 @@ impl Place {
     /// Returns `None` unless `logs` is a link to the directory of the pod that has it.
     fn of(logs: &Path) -> Option<Self> {
         let dir = fs::read_link(logs).ok()?;
-        let (name, uid) = (dir.file_name()?.to_str()?, logs.parent()?.file_name()?.to_str()?);
+        let name = dir.file_name()?.to_str()?;
+        let uid = logs.parent()?.file_name()?.to_str()?;
         let root = dir.parent().filter(|pods| pods.ends_with("pods"))?.parent()?;
         name.ends_with(&format!("_{uid}")).then(|| Place {
             root: root.to_owned(),
@@ -164,7 +165,8 @@ impl Place {
 
     /// Reads the links of all pods.
     fn remove_links_by_target(&self) {
-        let (links, target) = (fs::read_dir(self.root.join("containers")), self.target());
+        let links = fs::read_dir(self.root.join("containers"));
+        let target = self.target();
         for link in links.into_iter().flatten().flatten() {
             if fs::read_link(link.path()).is_ok_and(|to| to.starts_with(&target)) {
                 let _ = fs::remove_file(link.path());

@@ -44,7 +44,11 @@ pub fn text(node: &Node, pods: &Pods) -> String {
 }
 
 fn inventory(page: &mut Page, pods: &Pods) {
-    let (mut ready, mut running, mut exited, mut wanted, mut mounted) = (0, 0, 0, 0, 0);
+    let mut ready = 0;
+    let mut running = 0;
+    let mut exited = 0;
+    let mut wanted = 0;
+    let mut mounted = 0;
     for (desired, actual) in pods {
         let spec = desired.pod.spec.as_ref();
         let volumes = spec.and_then(|spec| spec.volumes.as_ref()).map_or(0, Vec::len);
@@ -216,7 +220,8 @@ fn dormant_pods(page: &mut Page, node: &Node, pods: &Pods) {
 fn wasm_servers(page: &mut Page, node: &Node, pods: &Pods) {
     let mut servers = Vec::new();
     for (pod, actual) in running(pods) {
-        let (namespace, name) = (("namespace", &*pod.namespace), ("pod", &*pod.name));
+        let namespace = ("namespace", &*pod.namespace);
+        let name = ("pod", &*pod.name);
         let containers = pod.containers.iter().zip(&actual.containers);
         for (container, _) in containers.filter(|(_, actual)| actual.state.is_running()) {
             if let Some(counts) = RequestCounts::read(&node.request_counts(&pod.uid, &container.name)) {
@@ -251,7 +256,8 @@ fn wasm_servers(page: &mut Page, node: &Node, pods: &Pods) {
 }
 
 pub fn probes(node: &Node, pods: &Pods) -> String {
-    let (mut page, mut series) = (Page::default(), Vec::new());
+    let mut page = Page::default();
+    let mut series = Vec::new();
     let counted = node.counters.probes.lock().clone();
     for (desired, _) in running(pods) {
         for (&(index, kind), runs) in counted.get(&desired.uid).into_iter().flatten() {

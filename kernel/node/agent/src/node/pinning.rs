@@ -163,7 +163,8 @@ impl Node {
 
     /// Returns a container's limits on this node. With exclusive CPUs it has no quota, which would only throttle it.
     pub fn limits(&self, desired: &Desired, container: &Container) -> Result<Limits, ConfigError> {
-        let (config, memory) = (&self.config.resources, self.identity.memory);
+        let config = &self.config.resources;
+        let memory = self.identity.memory;
         let own = limits::limits(&desired.pod, container, memory)?;
         Ok(Limits {
             milli_cpu: own

@@ -116,7 +116,8 @@ impl RecordWriter {
 
 /// Does the jobs, and syncs the written records while there are none: a node that starts without servers has only these.
 fn write_and_sync(jobs: &mpsc::Receiver<WriteJob>) {
-    let (mut unsynced, mut delay) = (BTreeSet::<PathBuf>::new(), SYNC_DELAY);
+    let mut unsynced = BTreeSet::<PathBuf>::new();
+    let mut delay = SYNC_DELAY;
     loop {
         let job = if unsynced.is_empty() {
             jobs.recv().map_err(RecvTimeoutError::from)

@@ -82,12 +82,14 @@ impl StoredObjects {
     /// # Errors
     /// If the thread cannot be started.
     pub fn open(data: &Path, stores_secrets: bool) -> io::Result<Self> {
-        let (dir, state) = (data.join(DIR), Arc::new(Mutex::new(State::default())));
+        let dir = data.join(DIR);
+        let state = Arc::new(Mutex::new(State::default()));
         let mut files = Files::open(dir.clone(), MAX_TOTAL);
         // The absence of a Secret is no secret.
         let is_secret = |name: &str, bytes: u64| name.starts_with(SECRETS) && bytes != ABSENT.len() as u64;
         files.retain(|name, bytes| name != TEMPORARY && (stores_secrets || !is_secret(name, bytes)));
-        let ((jobs, receiver), shared) = (mpsc::channel(), state.clone());
+        let (jobs, receiver) = mpsc::channel();
+        let shared = state.clone();
         let thread = std::thread::Builder::new().name("objects".to_owned());
         thread.spawn(move || files.run(&receiver, &shared))?;
         Ok(StoredObjects {
@@ -272,13 +274,16 @@ impl Files {
     }
 
     fn write(&mut self, name: &str, text: &[u8]) -> io::Result<()> {
-        let (path, bytes, before) = (self.dir.join(name), text.len() as u64, self.sizes.get(name).copied());
+        let path = self.dir.join(name);
+        let bytes = text.len() as u64;
+        let before = self.sizes.get(name).copied();
         if before == Some(bytes) && fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());
         }
         let total = self.total - before.unwrap_or(0) + bytes;
         if bytes > MAX_FILE || total > self.max_total {
-            let (each, all) = (MAX_FILE >> 20, self.max_total >> 20);
+            let each = MAX_FILE >> 20;
+            let all = self.max_total >> 20;
             return Err(io::Error::other(format!(
                 "a node stores at most {each} MiB of one, and {all} MiB of all"
             )));

@@ -37,7 +37,8 @@ impl Default for Turns {
 impl Turns {
     /// Runs `work` once a turn is free, in the order of the calls.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        let (turn, mut work) = (self.free.acquire().await, pin!(work));
+        let turn = self.free.acquire().await;
+        let mut work = pin!(work);
         if let Ok(output) = timeout(self.max_turn, &mut work).await {
             return output;
         }

@@ -32,7 +32,8 @@ impl OwnCertificateService {
 
     /// Says which part of the node does not have the authorities that the agent trusts.
     async fn lag(&self, ca_pem: &str) -> Option<String> {
-        let (config, name) = (&self.node.config, &self.node.config.name);
+        let config = &self.node.config;
+        let name = &self.node.config.name;
         if let Some(path) = &config.authority_file
             && !tokio::fs::read_to_string(path)
                 .await
@@ -60,7 +61,8 @@ impl OwnCertificateService {
 /// Returns the error with which a write beside a file fails, such as a full disk.
 async fn write_error(beside: &Path, text: &str) -> Option<io::Error> {
     // The error names the path, and must be the same each time, or the command would print it again.
-    let (probe, text) = (beside.with_extension("probe"), text.to_owned());
+    let probe = beside.with_extension("probe");
+    let text = text.to_owned();
     let write = move || sampan_atomic_file::create(&probe)?.write_all(text.as_bytes());
     sampan_tasks::spawn_blocking(write).await.ok()?.err()
 }

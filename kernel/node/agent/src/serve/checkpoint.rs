@@ -19,7 +19,8 @@ use std::{
 pub async fn create(node: &Node, of: &ContainerName, timeout: Duration) -> Result<PathBuf, CheckpointError> {
     let begun = Instant::now();
     let writing = async {
-        let (source, mut criu) = (source(node, of).await?, Command::new("criu"));
+        let source = source(node, of).await?;
+        let mut criu = Command::new("criu");
         // CRIU must not be killed with the agent's unit.
         node.runtime_cgroup.add_at_spawn(&mut criu)?;
         let dir = node.config.checkpoints_dir();

@@ -38,7 +38,8 @@ pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
 }
 
 fn settings(node: &Node) -> Vec<Setting> {
-    let (config, pressure) = (&node.config, &node.config.pressure);
+    let config = &node.config;
+    let pressure = &node.config.pressure;
     let transition = format!("{}s", pressure.transition_period.as_secs());
     let sysctls = Vec::from_iter(config.pods.allowed_unsafe_sysctls.iter().map(|pattern| &pattern.0));
     let (whole, critical, stages) = config.shutdown_grace.settings();
@@ -88,7 +89,8 @@ fn settings(node: &Node) -> Vec<Setting> {
 }
 
 fn resource_settings(node: &Node) -> Vec<Setting> {
-    let (config, policies) = (&node.config.resources, &node.config.resources.policies);
+    let config = &node.config.resources;
+    let policies = &node.config.resources.policies;
     let period = std::time::Duration::from_micros(config.cpu_period.unwrap_or(DEFAULT_CPU_PERIOD));
     let memory = policies.reserved_memory.iter().map(|(id, amounts)| {
         let limits = amounts
@@ -127,7 +129,8 @@ struct Agent(Arc<Node>);
 impl Agent {
     /// Calls `read` with the sorted pods, on a thread that may block.
     async fn with_pods<T: Send + 'static>(&self, read: fn(&Node, &Pods) -> T) -> Option<T> {
-        let (node, mut pods) = (self.0.clone(), self.0.pods().await?);
+        let node = self.0.clone();
+        let mut pods = self.0.pods().await?;
         let reading = sampan_tasks::spawn_blocking(move || {
             pods.sort_by_cached_key(|(pod, _)| (pod.namespace.clone(), pod.name.clone()));
             read(&node, &pods)
@@ -183,7 +186,8 @@ impl kubelet::Agent for Agent {
 }
 
 fn objects(node: &Node, pods: &Pods) -> Vec<core::Pod> {
-    let (host_ips, now) = (node.node_address.texts(), node.clock.now());
+    let host_ips = node.node_address.texts();
+    let now = node.clock.now();
     let objects = pods.iter().map(|(desired, actual)| core::Pod {
         status: Some(reconcile::status(desired, &mut actual.clone(), &host_ips, now)),
         metadata: desired.pod.metadata.clone(),
@@ -210,7 +214,8 @@ fn running(node: &Node, pods: &Pods) -> Vec<kubelet::Pod> {
 }
 
 fn containers(node: &Node, desired: &Desired, actual: &Actual) -> Vec<kubelet::Container> {
-    let (uid, mut running) = (&desired.uid, Vec::new());
+    let uid = &desired.uid;
+    let mut running = Vec::new();
     for (index, (spec, container)) in desired.containers.iter().zip(&actual.containers).enumerate() {
         let (State::Running { since }, Some(whole)) = (&container.state, desired.container(index)) else {
             continue;

@@ -19,7 +19,8 @@ use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 /// # Errors
 /// If there is no such pod or container, or it has no log yet.
 pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream<rpc::LogsResponse>, ApiError> {
-    let (namespace, pod) = (request.namespace.clone(), request.pod.clone());
+    let namespace = request.namespace.clone();
+    let pod = request.pod.clone();
     let view = node
         .views
         .get(&namespace, &pod)
@@ -53,7 +54,8 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
         },
     );
     let (sink, chunks) = mpsc::channel(16);
-    let (uid, name) = (view.uid.clone(), container.name.clone());
+    let uid = view.uid.clone();
+    let name = container.name.clone();
     let follow = request.follow && !request.previous;
     sampan_tasks::spawn_blocking(move || {
         let alive = || {

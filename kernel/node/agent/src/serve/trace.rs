@@ -18,7 +18,8 @@ pub async fn trace(node: &Node, request: &rpc::TraceRequest) -> Result<rpc::Trac
     let (source, at) = source(node, request, destination)?;
     let mut steps = Vec::new();
     if at == PacketLocation::Host {
-        let (namespace, pod) = (&request.namespace, &request.pod);
+        let namespace = &request.namespace;
+        let pod = &request.pod;
         let text = format!("pod {namespace}/{pod} has this node's network: it sends with the node's addresses");
         steps.push(TraceStep::on("node", text));
     }
@@ -50,7 +51,8 @@ fn source(node: &Node, request: &rpc::TraceRequest, destination: IpAddr) -> Resu
         let from = (!request.from_node.is_empty()).then(|| request.from_node.clone());
         return Ok((address(&request.source)?, PacketLocation::Peer(from)));
     }
-    let (namespace, pod) = (&request.namespace, &request.pod);
+    let namespace = &request.namespace;
+    let pod = &request.pod;
     let view = node.views.get(namespace, pod);
     let view = view.ok_or_else(|| ApiError::not_found(&Key::new("pods", namespace, pod)))?;
     // The node reaches pods from its address on the pod network.

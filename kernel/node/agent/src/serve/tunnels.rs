@@ -26,7 +26,8 @@ pub async fn offer_tunnels(node: &Node) {
     let mut retry = Backoff::default();
     retry.limit(MAX_RETRY_DELAY);
     loop {
-        let (connection, began) = (node.plane.reachable_connection().await, Instant::now());
+        let connection = node.plane.reachable_connection().await;
+        let began = Instant::now();
         // The heartbeats notice a server that cannot serve, and change the connection.
         if let Err(error) = node.plane.on_connection(connection, follow(node, &mut open)).await {
             tracing::debug!(%error, "the requests for tunnels were interrupted");

@@ -117,7 +117,8 @@ impl Process {
         unacknowledged: &AtomicUsize,
         client: &Client,
     ) -> io::Result<()> {
-        let (mut written, mut line_is_open) = (0, false);
+        let mut written = 0;
+        let mut line_is_open = false;
         while let Some(data) = queued.recv().await {
             write_all(&stdin, &data).await?;
             line_is_open = !matches!(data.last(), Some(b'\n' | b'\r'));
