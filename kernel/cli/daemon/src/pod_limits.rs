@@ -43,7 +43,8 @@ impl Limit {
 }
 
 fn needs(pods: u64, root: bool) -> Vec<(Limit, u64)> {
-    let (files, threads) = (BASE + FILES_OF_POD * pods, BASE + THREADS_OF_POD * pods);
+    let files = BASE + FILES_OF_POD * pods;
+    let threads = BASE + THREADS_OF_POD * pods;
     let mut needs = vec![
         (Limit::Process(Resource::Nofile, "LimitNOFILE", 'n'), files),
         (Limit::Sysctl("kernel.pid_max"), threads),
@@ -72,7 +73,8 @@ pub fn shortage(pods: u32, root: bool) -> Option<Shortage> {
 }
 
 fn shortage_by(pods: u32, root: bool, read: impl Fn(Limit) -> Option<u64>) -> Option<Shortage> {
-    let (mut found, mut remedies) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut remedies = Vec::new();
     for (limit, needed) in needs(pods.into(), root) {
         let Some(value) = read(limit).filter(|value| *value < needed) else {
             continue;

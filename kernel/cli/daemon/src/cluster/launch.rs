@@ -23,7 +23,8 @@ use std::{
 pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub fn create(name: String, spec: Spec, kubeconfig: Option<PathBuf>, global: &Global) -> Result<ExitCode> {
-    let (begun, signals) = (Instant::now(), Signals::block());
+    let begun = Instant::now();
+    let signals = Signals::block();
     let mut record = new_record(Some(name), spec)?;
     // A cluster of this name explains a context of this name, so it is reported first.
     check_is_new(&record)?;
@@ -36,7 +37,8 @@ pub fn create(name: String, spec: Spec, kubeconfig: Option<PathBuf>, global: &Gl
     }
     launched.is_kept = true;
     let record = &launched.record;
-    let (name, urls) = (&record.name, record.urls.clone().unwrap_or_default());
+    let name = &record.name;
+    let urls = record.urls.clone().unwrap_or_default();
     let node_ports = if record.spec.rootless {
         ""
     } else {
@@ -63,7 +65,8 @@ pub fn create(name: String, spec: Spec, kubeconfig: Option<PathBuf>, global: &Gl
 
 pub fn run(spec: Spec, words: &[OsString]) -> Result<ExitCode> {
     let (program, arguments) = words.split_first().context("must specify a command")?;
-    let (begun, signals) = (Instant::now(), Signals::block());
+    let begun = Instant::now();
+    let signals = Signals::block();
     let mut launched = Launched::start(new_record(None, spec)?, &signals)?;
     if let Some(interrupted) = launched.wait_until_ready(&signals)? {
         return Ok(interrupted);

@@ -37,7 +37,8 @@ impl Row {
         };
         let machines = record.machines();
         let (servers, nodes) = machines.split_at(record.spec.servers.into());
-        let (servers, nodes) = (count(servers), count(nodes));
+        let servers = count(servers);
+        let nodes = count(nodes);
         let status = match &record.urls {
             _ if processes(|line| record.is_supervisor(line)).is_empty() => "Stopped",
             None => "Starting",
@@ -61,7 +62,8 @@ impl Row {
 
 pub fn run(output: Option<&str>) -> Result<()> {
     let format = output.map(Format::parse).transpose()?.unwrap_or_default();
-    let (root, mut errors) = (record::root()?, ErrorTracker::default());
+    let root = record::root()?;
+    let mut errors = ErrorTracker::default();
     let records = record::names(&root)?
         .into_iter()
         .filter_map(|name| errors.note(Record::load(&root.join(name)))?);

@@ -88,7 +88,9 @@ impl Machine {
             None => command.args(["up", "--cluster-name", &record.name]),
         };
         self.add_flags(&mut command, record);
-        let (name, record, network) = (self.name.clone(), record.clone(), self.network.take());
+        let name = self.name.clone();
+        let record = record.clone();
+        let network = self.network.take();
         std::thread::Builder::new().spawn(move || {
             let _ = ended.send(
                 match process::run_machine(command, &name, network.as_ref().map(|(host, _)| host)) {

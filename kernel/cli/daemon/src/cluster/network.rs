@@ -48,7 +48,8 @@ impl Network {
 
     /// Creates the namespace of the machine with this index, and returns it with its address.
     pub fn add_host(&self, index: u8) -> Result<(Namespace, Ipv4Addr)> {
-        let (own, gateway) = (address(self.subnet, index + 2), address(self.subnet, 1));
+        let own = address(self.subnet, index + 2);
+        let gateway = address(self.subnet, 1);
         let host = self
             .bridge
             .add_host(&format!("p{index}"), Ipv4Net::new(own, 24)?, Some(gateway));

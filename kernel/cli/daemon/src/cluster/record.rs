@@ -99,7 +99,8 @@ impl Record {
 
     /// Writes the record. The caller holds the lock.
     pub fn save(&self) -> Result<()> {
-        let (path, temporary) = (self.dir.with_extension("json"), self.dir.with_file_name(".record"));
+        let path = self.dir.with_extension("json");
+        let temporary = self.dir.with_file_name(".record");
         sampan_atomic_file::write(&path, &temporary, &serde_json::to_vec(self)?, Fsync::FileAndDirectory)
             .with_context(|| format!("cannot write {}", path.display()))
     }

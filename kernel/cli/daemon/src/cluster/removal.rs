@@ -19,7 +19,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 pub fn delete(names: Vec<String>, all: bool) -> Result<()> {
-    let (root, mut errors) = (record::root()?, ErrorTracker::default());
+    let root = record::root()?;
+    let mut errors = ErrorTracker::default();
     let delete_one = |name: &str| -> Result<()> {
         let Some(record) = Record::load(&root.join(name))? else {
             // No error, so that a script can clean up without asking first.

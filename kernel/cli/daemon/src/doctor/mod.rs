@@ -134,7 +134,8 @@ fn page(findings: &[Finding], colours: bool) -> String {
         }
     }
     let count = |level| findings.iter().filter(|finding| finding.level == level).count();
-    let (warn, fail) = (count(Level::Warn), count(Level::Fail));
+    let warn = count(Level::Warn);
+    let fail = count(Level::Fail);
     let verdict = match (warn, fail) {
         (0, 0) => "This machine meets all requirements of a node.".to_owned(),
         (warn, 0) => format!("A node can run on this machine (warnings: {warn})."),

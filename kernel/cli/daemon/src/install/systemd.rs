@@ -80,7 +80,9 @@ pub fn environment_path() -> PathBuf {
 /// # Errors
 /// If systemd would interpret a character of a path.
 pub fn unit_text(program: &Path, config_file: &Path, data: &Path) -> Result<String> {
-    let (program, config_file, data) = (literal(program)?, literal(config_file)?, literal(data)?);
+    let program = literal(program)?;
+    let config_file = literal(config_file)?;
+    let data = literal(data)?;
     let environment = environment_path();
     let environment = literal(&environment)?;
     Ok(format!(

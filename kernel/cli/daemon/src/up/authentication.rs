@@ -59,7 +59,8 @@ impl Authentication {
         let (Some((path, first)), Some(server)) = (&self.file, server) else {
             return std::future::pending().await;
         };
-        let (mut seen, mut handled) = (Ok(first.clone()), Ok(first.clone()));
+        let mut seen = Ok(first.clone());
+        let mut handled = Ok(first.clone());
         let mut _in_force = metrics::in_force(first);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -91,7 +91,8 @@ pub fn record(data: &Path) {
 /// Corrects what depends on the clock whenever that is set. Never returns.
 pub async fn follow(cluster: &Cluster, data: &Path, config: &Path) {
     loop {
-        let (before, began) = (Timestamp::now(), Instant::now());
+        let before = Timestamp::now();
+        let began = Instant::now();
         tokio::time::sleep(CHECK_INTERVAL).await;
         cluster.replace_invalid_node_certificate();
         let elapsed = SignedDuration::try_from(began.elapsed()).unwrap_or_default();
@@ -109,7 +110,8 @@ fn renew_context(cluster: &Cluster, config: &Path) -> Result<()> {
     if !cluster.has_server() {
         return Ok(());
     }
-    let (own, contexts) = (cluster.access(), Contexts::load(config)?);
+    let own = cluster.access();
+    let contexts = Contexts::load(config)?;
     // The user may have removed the context, or given it another identity.
     let name = contexts.names_of(&own.context, &own.ca_pem).pop().unwrap_or_default();
     let Ok(stored) = contexts.access(Some(&name)) else {
@@ -121,7 +123,8 @@ fn renew_context(cluster: &Cluster, config: &Path) -> Result<()> {
     );
     let is_own = (&old.user, &old.groups) == (&new.user, &new.groups);
     if is_own && old.is_due(Timestamp::now()) {
-        let (cert_pem, key_pem) = (own.cert_pem, own.key_pem);
+        let cert_pem = own.cert_pem;
+        let key_pem = own.key_pem;
         Contexts::update(config, |contexts| {
             contexts.replace_identity(&name, &KeyPair { cert_pem, key_pem })
         })?;

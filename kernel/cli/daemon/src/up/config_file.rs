@@ -82,7 +82,8 @@ impl ConfigFile {
         let name = path.display();
         let path = std::path::absolute(path).with_context(|| format!("{name} is not a valid path"))?;
         let documents = manifest::parse_file(&name.to_string(), &text)?;
-        let (mut keys, mut removed) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut removed = Vec::new();
         let mut command = Flags::command();
         for (index, document) in documents.iter().enumerate() {
             let Some(mapping) = document.value.as_object().filter(|_| index == 0) else {
@@ -127,7 +128,8 @@ impl ConfigFile {
 
     pub fn warn_of_removed_keys(&self) {
         for key in &self.removed {
-            let (path, replacement) = (self.path.display(), removed_flags::replacement(key).unwrap_or_default());
+            let path = self.path.display();
+            let replacement = removed_flags::replacement(key).unwrap_or_default();
             terminal::warn(&format!(
                 "{path}: {key} has no effect, since {replacement}: remove the key"
             ));
@@ -234,7 +236,8 @@ pub fn shown_flags(given: &ArgMatches) -> BTreeMap<String, String> {
 /// # Errors
 /// If a key or a value is invalid.
 pub fn flags_of_keys(keys: &Map<String, Value>) -> Result<Vec<String>> {
-    let (mut command, mut flags) = (Flags::command(), Vec::new());
+    let mut command = Flags::command();
+    let mut flags = Vec::new();
     for (key, value) in keys {
         let of_key = flags_of(&mut command, key, value, Path::new("/"));
         flags.extend(

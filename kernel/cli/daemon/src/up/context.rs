@@ -63,7 +63,8 @@ pub async fn follow_authority(cluster: &Cluster, config: &Path) {
 }
 
 fn update_authority(config: &Path, own: &Access, authority: &Authority) -> Result<()> {
-    let (known, new) = (Contexts::load(config)?, Certificate::of_pem(&own.cert_pem)?);
+    let known = Contexts::load(config)?;
+    let new = Certificate::of_pem(&own.cert_pem)?;
     // The user may have given the context another identity.
     let is_outdated =
         |old: Certificate| (&old.user, &old.groups) == (&new.user, &new.groups) && !authority.is_issuer_of(&old);
@@ -76,7 +77,8 @@ fn update_authority(config: &Path, own: &Access, authority: &Authority) -> Resul
         Contexts::update(config, |contexts| {
             contexts.replace_authorities(&name, &own.ca_pem);
             if renews {
-                let (cert_pem, key_pem) = (own.cert_pem.clone(), own.key_pem.clone());
+                let cert_pem = own.cert_pem.clone();
+                let key_pem = own.key_pem.clone();
                 contexts.replace_identity(&name, &KeyPair { cert_pem, key_pem })?;
             }
             Ok(())

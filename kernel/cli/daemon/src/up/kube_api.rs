@@ -38,7 +38,8 @@ pub fn serve(listener: TcpListener, server: &Server, settings: &Settings) -> Res
             Err(error) => terminal::warn(&format!("pods cannot reach the Kubernetes API at {ip}: {error}")),
         }
     }
-    let (readiness, liveness) = (server.health(), server.health());
+    let readiness = server.health();
+    let liveness = server.health();
     let config = GatewayConfig {
         services: Services::new(server.local_service()),
         credentials: server.credentials().clone(),

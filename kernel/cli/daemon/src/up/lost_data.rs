@@ -43,7 +43,8 @@ pub fn mark(config_file: &Path, data: &Path) {
 
 /// Fails if the start would create a cluster on a machine that belongs to one.
 pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
-    let (data, name) = (&settings.data, known_name(settings));
+    let data = &settings.data;
+    let name = known_name(settings);
     if enrolled(data)?.is_some() || data_dir::has_cluster(data) || holds_state(&data.join("server")) {
         return Ok(());
     }

@@ -21,7 +21,8 @@ pub async fn keep_releasing() {
         release_or_log();
     }
     // The number of intervals since the last busy one, if there was one.
-    let (mut used, mut quiet) = (processor_time(), None::<u32>);
+    let mut used = processor_time();
+    let mut quiet = None::<u32>;
     loop {
         tokio::time::sleep(sampan_heap::INTERVAL).await;
         let before = std::mem::replace(&mut used, processor_time());

@@ -79,14 +79,12 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     let started = Instant::now();
     let supervision = sampan_tasks::supervision::Supervision::begin();
     raise_file_limit();
-    if let Some(pods) = settings.max_pods.filter(|_| settings.agent)
-        && let Some(shortage) = pod_limits::shortage(pods, !settings.rootless)
-    {
-        terminal::warn(&format!("{}: {}", shortage.found, shortage.remedy));
-    }
+    warn_of_limits(&settings);
+
     // Installed first, so that an early signal does not kill the process during the start.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+
     let config = contexts::path(global.config.as_deref())?;
     // Fails early if the config file is malformed, which must not be overwritten.
     let contexts = Contexts::load(&config)?;
@@ -94,20 +92,26 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     if settings.server.force_new_cluster {
         terminal::warn(FORCE_NEW_CLUSTER_WARNING);
     }
+
     settings.compiler = compile::in_child_process();
-    let (data, config_file) = (settings.data.clone(), settings.config_file.clone());
-    let (authentication, snapshots) = (settings.authentication.clone(), snapshots::describe(&settings));
+    let data = settings.data.clone();
+    let config_file = settings.config_file.clone();
+    let authentication = settings.authentication.clone();
+    let snapshots = snapshots::describe(&settings);
+
     tokio::select! {
         () = clock::wait(&data) => {}
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     }
+
     // The start may store megabytes of plugins, and then starts a thread for each.
     let eager_purge = sampan_heap::EagerPurge::begin();
     let Some(cluster) = full_disk::launch(settings, &mut terminate, &mut interrupt).await? else {
         return Ok(());
     };
     drop(eager_purge);
+
     let ready = tokio::select! {
         ready = cluster.wait_until_ready() => Some(ready),
         _ = terminate.recv() => None,
@@ -123,6 +127,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             cluster.stop(false).await;
             return Err(error);
         }
+
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
@@ -134,6 +139,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             () = memory::keep_releasing() => {}
         }
     }
+
     drop(supervision);
     tokio::select! {
         () = stop::stop(cluster, stop_pods) => {}
@@ -142,6 +148,15 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         _ = interrupt.recv() => {}
     }
     Ok(())
+}
+
+/// Warns if the limits of this machine are too low for `--max-pods`.
+fn warn_of_limits(settings: &Settings) {
+    if let Some(pods) = settings.max_pods.filter(|_| settings.agent)
+        && let Some(shortage) = pod_limits::shortage(pods, !settings.rootless)
+    {
+        terminal::warn(&format!("{}: {}", shortage.found, shortage.remedy));
+    }
 }
 
 /// Writes the context, and reports that the cluster is ready.
@@ -157,6 +172,7 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant, snapshots: Optio
             written => name = written?,
         }
     }
+
     print_line(&format!(
         "sampan v{}: cluster \"{}\" is ready on {} after {:.0} ms{}",
         sampan_api::version::full(),
@@ -185,6 +201,7 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant, snapshots: Optio
     if let Some(line) = snapshots.filter(|_| cluster.has_server()) {
         print_line(line);
     }
+
     notify::ready();
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Waits until a node reports the condition Ready.
 use anyhow::Result;
-use sampan_manifests::doc::{self, is_true};
+use sampan_api::views::Node;
+use sampan_manifests::doc::is_true;
 use sampan_session::{Session, WatchEvent, contexts::Access};
 use std::time::Duration;
 
@@ -18,7 +19,9 @@ pub async fn is_node_ready(access: &Access, name: &str) -> Result<bool> {
     // The session's own timeout would be an error, so it must be longer.
     let session = Session::open(access, 2 * READY_TIMEOUT)?;
     let mut watcher = session.watch_object(&sampan_api::Key::new("nodes", "", name), 0);
-    let (begun, mut limit) = (tokio::time::Instant::now(), READY_TIMEOUT);
+
+    let begun = tokio::time::Instant::now();
+    let mut limit = READY_TIMEOUT;
     while let Ok(event) = tokio::time::timeout_at(begun + limit, watcher.next()).await {
         let (WatchEvent::Added(node) | WatchEvent::Modified(node)) = event? else {
             continue;
@@ -26,8 +29,9 @@ pub async fn is_node_ready(access: &Access, name: &str) -> Result<bool> {
         if is_true(&node.value, "Ready") {
             return Ok(true);
         }
-        let conditions = doc::list(&node.value, "/status/conditions");
-        if conditions.iter().any(|one| one["reason"] == "NetworkPluginNotReady") {
+
+        let conditions = Node::new(&node.value).status().conditions();
+        if conditions.iter().any(|one| one.reason() == "NetworkPluginNotReady") {
             limit = NETWORK_TIMEOUT;
         }
     }

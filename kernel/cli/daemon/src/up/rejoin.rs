@@ -38,7 +38,8 @@ impl Rejoin {
     /// If the directory belongs to a cluster and `is_asked` is not set, or if it is still in use.
     pub async fn prepare(settings: &mut Settings, token: &Token, role: Role, is_asked: bool) -> Result<Option<Self>> {
         let data = settings.data.clone();
-        let (before, shown) = (enrolled(&data)?, data.display());
+        let before = enrolled(&data)?;
+        let shown = data.display();
         let has_state = data_dir::has_cluster(&data) || data.join("server/ca.key").exists();
         match &before {
             Some(before) if !is_asked => check_expired(&data, before, token)?,

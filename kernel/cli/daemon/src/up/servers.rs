@@ -125,7 +125,8 @@ where
     let call = &call;
     let ask = |server: String| async move { (answer(access, &server, call).await, server) };
     let mut requests: FuturesUnordered<_> = Servers::parse(&access.server).all().into_iter().map(ask).collect();
-    let (mut failures, mut is_refused) = (Vec::new(), false);
+    let mut failures = Vec::new();
+    let mut is_refused = false;
     while let Some((result, server)) = requests.next().await {
         match result {
             Ok(first) => return Ok((server, first)),
@@ -180,7 +181,8 @@ async fn reach(access: &Access) -> Result<String, NoAnswer> {
 
 /// Waits without limit until a server answers, and returns its address. Warns once if that takes long, unless `is_quiet`.
 pub async fn wait_for_one(access: &Access, is_quiet: bool) -> String {
-    let (began, mut is_reported) = (Instant::now(), false);
+    let began = Instant::now();
+    let mut is_reported = false;
     let mut retry = Backoff::default();
     retry.limit(MAX_RETRY_DELAY);
     loop {
