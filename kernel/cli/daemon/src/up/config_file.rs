@@ -1,6 +1,6 @@
 //! The configuration file of `up`: a YAML mapping with the names of flags as keys. The file is translated to flags, so both
 //! have the same checks and defaults.
-use super::{UpArgs, removed_flags};
+use super::{UpArgs, args::marked, flags::marks::TAKES_OFF, removed_flags};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, Parser, error::ErrorKind, parser::ValueSource};
 use sampan_manifests::{manifest, yaml};
@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The global flags that affect `up`.
-const GLOBAL_KEYS: [&str; 2] = ["config", "verbose"];
+pub(super) const GLOBAL_KEYS: [&str; 2] = ["config", "verbose"];
 
 /// The flags of `up` that are no keys, with the reasons.
 const NO_KEYS: [(&str, &str); 5] = [
@@ -82,7 +82,8 @@ impl ConfigFile {
         let name = path.display();
         let path = std::path::absolute(path).with_context(|| format!("{name} is not a valid path"))?;
         let documents = manifest::parse_file(&name.to_string(), &text)?;
-        let (mut keys, mut removed) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut removed = Vec::new();
         let mut command = Flags::command();
         for (index, document) in documents.iter().enumerate() {
             let Some(mapping) = document.value.as_object().filter(|_| index == 0) else {
@@ -127,7 +128,8 @@ impl ConfigFile {
 
     pub fn warn_of_removed_keys(&self) {
         for key in &self.removed {
-            let (path, replacement) = (self.path.display(), removed_flags::replacement(key).unwrap_or_default());
+            let path = self.path.display();
+            let replacement = removed_flags::replacement(key).unwrap_or_default();
             terminal::warn(&format!(
                 "{path}: {key} has no effect, since {replacement}: remove the key"
             ));
@@ -234,7 +236,8 @@ pub fn shown_flags(given: &ArgMatches) -> BTreeMap<String, String> {
 /// # Errors
 /// If a key or a value is invalid.
 pub fn flags_of_keys(keys: &Map<String, Value>) -> Result<Vec<String>> {
-    let (mut command, mut flags) = (Flags::command(), Vec::new());
+    let mut command = Flags::command();
+    let mut flags = Vec::new();
     for (key, value) in keys {
         let of_key = flags_of(&mut command, key, value, Path::new("/"));
         flags.extend(
@@ -292,7 +295,7 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
         Value::Number(number) if !number.is_f64() && !takes_path(flag) => Ok(format!("--{key}={number}")),
         Value::Bool(is_set) if takes_bool(flag) => Ok(format!("--{key}={is_set}")),
         // YAML reads the word `off` as false.
-        Value::Bool(false) if matches!(key, "kube-api" | "snapshot-every") => Ok(format!("--{key}=off")),
+        Value::Bool(false) if marked(TAKES_OFF).any(|own| own == key) => Ok(format!("--{key}=off")),
         Value::Number(_) | Value::Bool(_) => bail!("{key}: YAML reads this value as {value}: put it in quotes"),
         Value::Null => bail!("{key} has no value: give one, or remove the key"),
         Value::Array(_) | Value::Object(_) => bail!("{key}: expected a single value"),
