@@ -1,6 +1,6 @@
 //! Feature levels of agents. The level in force counts only servers, so a field that an older agent would ignore needs this check too.
 use crate::FieldValue;
-use sampan_api::{ApiError, Object, Reason, Selection, runtime_class::level_of_runtime};
+use sampan_api::{ApiError, Object, Reason, Selection, runtime_class::level_of_runtime, views::Node};
 use sampan_state::{Snapshot, features};
 use serde_json::Value;
 
@@ -10,11 +10,13 @@ use serde_json::Value;
 /// As [`features::require_level`]; `Conflict` with the name of a node whose agent is older.
 pub fn require_on_nodes(state: &Snapshot, needed: u32, what: &str) -> Result<(), ApiError> {
     features::require_level(state, needed)?;
+
     let nodes = Selection::of("nodes");
     let is_older = |node: &Object| level(node).is_some_and(|level| level < needed);
     let Some((older, _)) = state.list(&nodes).find(|(_, node)| is_older(node)) else {
         return Ok(());
     };
+
     let message = format!(
         "{what} needs agents of feature level {needed}, and that of the node \"{}\" is older: upgrade all nodes first, or \
          delete those that are gone",
@@ -26,7 +28,7 @@ pub fn require_on_nodes(state: &Snapshot, needed: u32, what: &str) -> Result<(),
 /// Returns the level of a node's agent; `None` if no agent has registered it.
 fn level(node: &Object) -> Option<u32> {
     // Only this member is parsed, since a write with such a feature reads all nodes.
-    let status = node.fields.get("status")?.get();
+    let status = node.fields.get(Node::STATUS.name)?.get();
     let (_, rest) = status.split_once("\"containerRuntimeVersion\":")?;
     let version = serde_json::Deserializer::from_str(rest)
         .into_iter::<Value>()

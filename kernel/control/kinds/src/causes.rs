@@ -9,7 +9,11 @@ use crate::{
         is_dns_label, is_label_key, is_label_text,
     },
 };
-use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity, service_account::LIFETIMES};
+use sampan_api::{
+    ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity,
+    service_account::LIFETIMES,
+    views::{self, PodTemplateSpec, TokenRequestSpec},
+};
 use serde_json::Value;
 use std::{fmt::Display, net::IpAddr};
 
@@ -21,7 +25,8 @@ pub struct Causes(pub Vec<Cause>);
 
 impl Causes {
     pub fn add(&mut self, field: impl Display, message: impl Display) {
-        let (field, message) = (field.to_string(), message.to_string());
+        let field = field.to_string();
+        let message = message.to_string();
         self.0.push(Cause { field, message });
     }
 
@@ -73,7 +78,8 @@ impl Causes {
 
     /// Checks the labels of a template; `at` is its position in the object.
     pub fn template_labels(&mut self, at: impl Display, template: &Value) {
-        self.labels(format_args!("{at}.metadata.labels"), &template["metadata"]["labels"]);
+        let labels = PodTemplateSpec::new(template).metadata().labels();
+        self.labels(format_args!("{at}.metadata.labels"), labels.json());
     }
 
     fn label(&mut self, field: impl Display, key: &str, value: &str) {
@@ -180,7 +186,7 @@ impl Causes {
 
     /// Checks the `expirationSeconds` of the request for a token; `at` is its position in the object.
     pub fn token_lifetime(&mut self, at: impl Display, request: &Value) {
-        let seconds = request["expirationSeconds"].as_i64();
+        let seconds = TokenRequestSpec::new(request).expiration_seconds();
         if let Some(seconds) = seconds.filter(|seconds| !LIFETIMES.contains(seconds)) {
             let message = format!("{seconds} is out of range: expected 600 (ten minutes) to 2^32");
             self.add(format_args!("{at}.expirationSeconds"), message);
@@ -209,18 +215,20 @@ impl Causes {
 
     /// Checks a label selector.
     pub fn selector(&mut self, field: impl Display, value: &Value) {
-        for (at, expression) in value["matchExpressions"].indexed() {
-            let values = expression["values"].items().len();
-            let message = match expression["operator"].as_str() {
-                Some(operator @ ("In" | "NotIn")) if values == 0 => format!("{operator} needs values"),
-                Some(operator @ ("Exists" | "DoesNotExist")) if values > 0 => format!("{operator} has no values"),
+        let expressions = views::LabelSelector::new(value).match_expressions();
+        for (at, expression) in expressions.iter().enumerate() {
+            let has_values = !expression.values().is_empty();
+            let message = match expression.operator() {
+                operator @ ("In" | "NotIn") if !has_values => format!("{operator} needs values"),
+                operator @ ("Exists" | "DoesNotExist") if has_values => format!("{operator} has no values"),
                 _ => continue,
             };
             self.add(format!("{field}.matchExpressions[{at}].values"), message);
         }
+
         // A null among the labels, which stands for an empty text, must not hide the expressions.
-        let expressions = serde_json::json!({"matchExpressions": value["matchExpressions"]});
-        let selector = serde_json::from_value(expressions).unwrap_or_default();
+        let without_labels = serde_json::json!({"matchExpressions": expressions.json()});
+        let selector = serde_json::from_value(without_labels).unwrap_or_default();
         if let Err(error) = LabelSelector::from_json(&selector) {
             self.add(field, error.message);
         }
@@ -229,5 +237,6 @@ impl Causes {
 
 /// Returns whether a label selector has no requirement, in any spelling.
 pub fn is_empty_selector(selector: &Value) -> bool {
-    selector["matchLabels"].entries().next().is_none() && selector["matchExpressions"].items().is_empty()
+    let selector = views::LabelSelector::new(selector);
+    selector.match_labels().is_empty() && selector.match_expressions().is_empty()
 }

@@ -2,7 +2,7 @@
 use sampan_api::{
     ApiError, Cause, Fields, KindInfo, Meta, Object, decode, definition, json, kinds,
     object::check_size,
-    views::{self, View},
+    views::{self, ObjectMeta, View},
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, value::RawValue};
@@ -36,10 +36,9 @@ struct Field {
 
 impl Field {
     fn new(raw: Option<Arc<RawValue>>, value: Option<Value>) -> Self {
-        let (raw, value) = (raw.map(OnceLock::from), value.map(OnceLock::from));
         Field {
-            raw: raw.unwrap_or_default(),
-            value: value.unwrap_or_default(),
+            raw: raw.map(OnceLock::from).unwrap_or_default(),
+            value: value.map(OnceLock::from).unwrap_or_default(),
         }
     }
 
@@ -74,11 +73,13 @@ impl Document {
     pub fn parse(json: &[u8]) -> Result<(Self, Value), ApiError> {
         check_depth(json)?;
         check_size(json)?;
+
         let why = match json::read(json).map(Self::split) {
             Ok(Some(parsed)) => return Ok(parsed),
             Ok(None) => "it is not an object".to_owned(),
             Err(error) => error.to_string(),
         };
+
         // The parser of objects names the position of a wrong type.
         Object::from_json(json)?;
         Err(ApiError::bad_request(format!("the object is not valid JSON: {why}")))
@@ -90,22 +91,23 @@ impl Document {
                 .remove(field)
                 .map_or(Some(String::new()), |name| String::deserialize(name).ok())
         };
-        let (api_version, kind) = (name("apiVersion")?, name("kind")?);
+        let api_version = name("apiVersion")?;
+        let kind = name("kind")?;
+
         let mut given = fields.remove("metadata").unwrap_or_default();
         fill_blanks(&mut given);
         let metadata = Option::<Meta>::deserialize(&given).ok()?.unwrap_or_default();
+
         let fields = fields
             .into_iter()
             .map(|(name, value)| (name, Field::new(None, Some(value))));
-        Some((
-            Document {
-                api_version,
-                kind,
-                metadata,
-                fields: fields.collect(),
-            },
-            given,
-        ))
+        let document = Document {
+            api_version,
+            kind,
+            metadata,
+            fields: fields.collect(),
+        };
+        Some((document, given))
     }
 
     /// Converts a JSON value, such as the result of a patch.
@@ -185,6 +187,7 @@ impl Document {
             ..self.head()
         };
         let result = step(&mut object);
+
         for (name, old) in mem::replace(self, object.into()).fields {
             if let Some(field) = self.fields.get_mut(&name)
                 && field.raw().get() == old.raw().get()
@@ -216,7 +219,8 @@ impl Document {
 
     /// Returns the error of a document with one wrong field.
     pub fn invalid(&self, field: impl Display, message: impl Display) -> ApiError {
-        let (field, message) = (field.to_string(), message.to_string());
+        let field = field.to_string();
+        let message = message.to_string();
         invalid(&self.kind, &self.metadata, vec![Cause { field, message }])
     }
 
@@ -309,10 +313,12 @@ impl Document {
 
     /// Sets a field of the spec, or removes it if the value is null.
     pub fn set_in_spec(&mut self, name: &str, value: Value) {
-        if self["spec"][name] == value {
+        let spec = &self["spec"];
+        if spec[name] == value {
             return;
         }
-        let mut spec = self["spec"].as_object().cloned().unwrap_or_default();
+
+        let mut spec = spec.as_object().cloned().unwrap_or_default();
         if value.is_null() {
             spec.remove(name);
         } else {
@@ -381,18 +387,14 @@ pub(crate) fn invalid(kind: &str, metadata: &Meta, causes: Vec<Cause>) -> ApiErr
 /// # Errors
 /// `BadRequest` if it is too deep.
 pub fn check_depth(json: &[u8]) -> Result<(), ApiError> {
-    // Most manifests have fewer brackets than that in total, which is fast to check: `{` and `[` differ in one bit, and
-    // summing bytes is vectorised.
-    let brackets = |chunk: &[u8]| chunk.iter().map(|byte| u8::from(byte | 0x20 == b'{')).sum::<u8>();
-    if json
-        .chunks(128)
-        .map(|chunk| usize::from(brackets(chunk)))
-        .sum::<usize>()
-        <= MAX_DEPTH
-    {
+    // Most manifests have fewer brackets than that in total.
+    if opening_brackets(json) <= MAX_DEPTH {
         return Ok(());
     }
-    let (mut depth, mut in_text, mut escaped) = (0_usize, false, false);
+
+    let mut depth = 0_usize;
+    let mut in_text = false;
+    let mut escaped = false;
     for byte in json {
         match byte {
             _ if escaped => escaped = false,
@@ -411,9 +413,15 @@ pub fn check_depth(json: &[u8]) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Counts `{` and `[`, also those in texts. That is fast: they differ in one bit, and summing bytes is vectorised.
+fn opening_brackets(json: &[u8]) -> usize {
+    let in_chunk = |chunk: &[u8]| chunk.iter().map(|byte| u8::from(byte | 0x20 == b'{')).sum::<u8>();
+    json.chunks(128).map(|chunk| usize::from(in_chunk(chunk))).sum()
+}
+
 /// Go reads the null of a label or annotation without a value in YAML as an empty text.
 fn fill_blanks(metadata: &mut Value) {
-    for name in ["labels", "annotations"] {
+    for name in [ObjectMeta::LABELS.name, ObjectMeta::ANNOTATIONS.name] {
         let values = metadata
             .get_mut(name)
             .and_then(Value::as_object_mut)

@@ -29,12 +29,15 @@ pub(crate) fn validate(meta: &Meta, causes: &mut Causes) {
 /// # Errors
 /// `Forbidden`, with the selector.
 pub fn check_mutation(before: &Document, mutated: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    let (given, labels) = (&before.metadata, &mutated.metadata.labels);
+    let given = &before.metadata;
+    let labels = &mutated.metadata.labels;
+
     // Only these kinds are released when their labels change.
     let is_at_risk = matches!(before.kind.as_str(), "Pod" | "ControllerRevision") && given.labels != *labels;
     let Some(owner) = given.controller().filter(|_| is_at_risk) else {
         return Ok(());
     };
+
     let kind = kinds::of_manifest(&owner.api_version, &owner.kind).ok();
     let stored = kind.and_then(|kind| state.get(&Key::new(kind.resource, &given.namespace, &owner.name)));
     match stored.and_then(|stored| LabelSelector::of(&stored)) {

@@ -27,7 +27,9 @@ pub fn manifest(json: &[u8]) -> Result<(Document, Vec<String>), ApiError> {
 /// they are refused.
 pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) -> Result<Vec<String>, ApiError> {
     let report = schema::check_document(document.kind_info()?, document, metadata);
-    let (strategy, mut causes) = (table::of(&document.kind), Causes(report.wrong_types));
+    let strategy = table::of(&document.kind);
+
+    let mut causes = Causes(report.wrong_types);
     if causes.0.is_empty() {
         if unknown != FieldValidation::Ignore {
             causes.0 = report.refused;
@@ -42,6 +44,7 @@ pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) 
     }
     causes.0.extend(report.failing_open);
     causes.conclude(document)?;
+
     let mut warnings = unknown_fields(document, report.unknown, unknown)?;
     warnings.extend(report.ignored);
     (strategy.warn)(document, &mut warnings);
@@ -60,11 +63,14 @@ pub fn call(
         if error.reason != Reason::Invalid {
             return Err(error);
         }
-        let (stored, mut normal) = (replaced.map(Document::from), document.clone());
+
+        let stored = replaced.map(Document::from);
+        let mut normal = document.clone();
         go_types::normalize(stored.as_ref(), &mut normal);
         if let Some(stored) = &stored {
             go_types::keep_stored(stored, &mut normal);
         }
+
         match (request(&normal, metadata, unknown), stored) {
             (Err(left), Some(stored)) => {
                 unless_known(left, changed(&stored)).and_then(|()| unknown_in(document, None, unknown))
@@ -166,6 +172,7 @@ pub fn unknown_in(
         let is_new = |path: &String| !before.contains(path) || stored.at(path) != document.at(path);
         report.unknown.retain(is_new);
     }
+
     let mut warnings = unknown_fields(document, report.unknown, wanted)?;
     warnings.extend(report.ignored);
     Ok(warnings)
@@ -224,11 +231,13 @@ pub(crate) fn unless_known(mut error: ApiError, of_stored: Result<(), ApiError>)
     if error.causes.is_empty() {
         return Err(error);
     }
+
     // An item of a list gets another number if the update removes one before it.
     let mut counts: HashMap<(String, String), usize> = HashMap::new();
     for cause in of_stored.err().into_iter().flat_map(|known| known.causes) {
         *counts.entry(without_number(cause)).or_default() += 1;
     }
+
     error.causes.retain(|cause| {
         let left = counts.get_mut(&without_number(cause.clone())).filter(|left| **left > 0);
         left.map(|left| *left -= 1).is_none()
@@ -265,6 +274,7 @@ fn metadata(api_version: &str, kind: &str, meta: &Meta, causes: &mut Causes) {
         (name, _) if !name.is_empty() && !is_name(name) => causes.add("metadata.name", bad_name(name)),
         _ => {}
     }
+
     if !meta.namespace.is_empty() && !is_name(&meta.namespace) {
         causes.add("metadata.namespace", bad_name(&meta.namespace));
     }
