@@ -1,6 +1,6 @@
 //! ControllerRevisions.
-use crate::{Causes, Document, FieldValue, Request, Strategy};
-use sampan_api::{ApiError, kinds};
+use crate::{Causes, Document, Request, Strategy};
+use sampan_api::{ApiError, kinds, views::ControllerRevision};
 use sampan_printers::columns::{AGE, NAME, or_none, standard};
 use serde_json::Value;
 
@@ -11,24 +11,26 @@ pub(crate) const CONTROLLER_REVISION: Strategy = Strategy {
     columns: &[
         NAME,
         standard("CONTROLLER", |o, _| or_none(&controller(o).unwrap_or_default())),
-        standard("REVISION", |o, _| o["revision"].number().to_string()),
+        standard("REVISION", |o, _| ControllerRevision::new(o).revision().to_string()),
         AGE,
     ],
     ..Strategy::DEFAULT
 };
 
 fn validate(revision: &Document, causes: &mut Causes) {
-    if !revision["data"].is_object() {
+    if !revision.get(ControllerRevision::DATA).is_object() {
         causes.add("data", "required: an object with fields");
     }
 }
 
 /// The data is itself a patch, so a patch that repeats it loses its directive and its nulls. That is no change.
 fn prepare(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
-    if let Some(stored) = request.stored.filter(|stored| stored["data"] != next["data"])
-        && as_patched(&stored["data"]) == next["data"]
-    {
-        next.set("data", stored["data"].clone());
+    let Some(stored) = request.stored else { return Ok(()) };
+
+    let before = stored.get(ControllerRevision::DATA);
+    let after = next.get(ControllerRevision::DATA);
+    if before != after && as_patched(before) == *after {
+        next.set(ControllerRevision::DATA.name, before.clone());
     }
     Ok(())
 }
@@ -48,14 +50,9 @@ fn as_patched(value: &Value) -> Value {
 
 /// Returns the controlling owner: `statefulset.apps/db`.
 fn controller(object: &Value) -> Option<String> {
-    let owner = object["metadata"]["ownerReferences"]
-        .items()
-        .iter()
-        .find(|owner| owner["controller"] == true)?;
-    let kind = kinds::of_name(owner["kind"].text()).ok()?;
-    Some(format!(
-        "{}/{}",
-        sampan_printers::json::typed(kind),
-        owner["name"].text()
-    ))
+    let owners = ControllerRevision::new(object).metadata().owner_references();
+    let owner = owners.iter().find(|owner| owner.controller() == Some(true))?;
+
+    let kind = kinds::of_name(owner.kind()).ok()?;
+    Some(format!("{}/{}", sampan_printers::json::typed(kind), owner.name()))
 }

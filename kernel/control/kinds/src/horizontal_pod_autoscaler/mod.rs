@@ -6,6 +6,7 @@ mod validation;
 pub use validation::{SCALABLE, has_pods, is_custom, metric_source, sample_seconds};
 
 use crate::{Strategy, strategy::Defaults};
+use sampan_api::views::HorizontalPodAutoscalerBehavior as Behavior;
 use serde_json::{Map, Value, json};
 
 pub(crate) const AUTOSCALER: Strategy = Strategy {
@@ -24,11 +25,13 @@ fn scaling_rules(behavior: &mut Map<String, Value>) -> Defaults {
     let policy = |unit: &str, value: u32| json!({"type": unit, "value": value, "periodSeconds": 15});
     let up = json!({"stabilizationWindowSeconds": 0, "policies": [policy("Pods", 4), policy("Percent", 100)]});
     let down = json!({"policies": [policy("Percent", 100)]});
-    let mut defaults = vec![("scaleUp", up), ("scaleDown", down)];
+    let mut defaults = vec![(Behavior::SCALE_UP.name, up), (Behavior::SCALE_DOWN.name, down)];
+
     for (direction, rules) in &mut defaults {
         let Some(given) = behavior.get(*direction).and_then(Value::as_object) else {
             continue;
         };
+
         for (name, value) in given
             .iter()
             .filter(|(_, value)| !value.is_null() && **value != json!([]))

@@ -1,9 +1,7 @@
 //! PodDisruptionBudgets. The server's eviction applies them.
-use crate::{Causes, Document, FieldValue, Strategy};
-use sampan_printers::{
-    columns::{AGE, NAME, standard},
-    json::plain,
-};
+use crate::{Causes, Document, Strategy};
+use sampan_api::views::{IntOrString, PodDisruptionBudget, PodDisruptionBudgetSpec};
+use sampan_printers::columns::{AGE, NAME, standard};
 use serde_json::Value;
 
 pub(crate) const DISRUPTION_BUDGET: Strategy = Strategy {
@@ -12,10 +10,14 @@ pub(crate) const DISRUPTION_BUDGET: Strategy = Strategy {
     validate,
     columns: &[
         NAME,
-        standard("MIN AVAILABLE", |o, _| cell(&o["spec"]["minAvailable"])),
-        standard("MAX UNAVAILABLE", |o, _| cell(&o["spec"]["maxUnavailable"])),
+        standard("MIN AVAILABLE", |o, _| {
+            cell(PodDisruptionBudget::new(o).spec().min_available())
+        }),
+        standard("MAX UNAVAILABLE", |o, _| {
+            cell(PodDisruptionBudget::new(o).spec().max_unavailable())
+        }),
         standard("ALLOWED DISRUPTIONS", |o, _| {
-            o["status"]["disruptionsAllowed"].number().to_string()
+            PodDisruptionBudget::new(o).status().disruptions_allowed().to_string()
         }),
         AGE,
     ],
@@ -23,20 +25,24 @@ pub(crate) const DISRUPTION_BUDGET: Strategy = Strategy {
 };
 
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    if !spec["minAvailable"].is_null() && !spec["maxUnavailable"].is_null() {
+    let spec = object.get(PodDisruptionBudget::SPEC);
+    let amounts = [
+        PodDisruptionBudgetSpec::MIN_AVAILABLE,
+        PodDisruptionBudgetSpec::MAX_UNAVAILABLE,
+    ];
+    if amounts.into_iter().all(|field| spec.has(field)) {
         causes.add("spec", "minAvailable and maxUnavailable cannot be both set");
     }
-    for name in ["minAvailable", "maxUnavailable"] {
-        if !is_amount(&spec[name]) {
-            let message = format!(
-                "{} is neither a number of pods nor a percentage up to \"100%\"",
-                spec[name]
-            );
-            causes.add(format!("spec.{name}"), message);
+
+    for field in amounts {
+        let given = &spec.json()[field];
+        if !is_amount(given) {
+            let message = format!("{given} is neither a number of pods nor a percentage up to \"100%\"");
+            causes.add(format!("spec.{field}"), message);
         }
     }
-    causes.selector("spec.selector", &spec["selector"]);
+
+    causes.selector("spec.selector", spec.selector().json());
 }
 
 /// Returns true for a number of pods, or a percentage up to 100%.
@@ -50,11 +56,8 @@ fn is_amount(value: &Value) -> bool {
     }
 }
 
-fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => "N/A".to_owned(),
-        amount => plain(amount),
-    }
+fn cell(amount: Option<IntOrString<'_>>) -> String {
+    amount.map_or_else(|| "N/A".to_owned(), |amount| amount.to_string())
 }
 
 #[cfg(test)]

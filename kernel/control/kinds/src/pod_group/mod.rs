@@ -1,13 +1,16 @@
 //! PodGroups.
-use crate::{FieldValue, Strategy};
+use crate::Strategy;
+use sampan_api::views::PodGroup;
 use sampan_printers::columns::{AGE, NAME, or_else, standard};
 
 pub(crate) const POD_GROUP: Strategy = Strategy {
     kinds: &["PodGroup"],
     columns: &[
         NAME,
-        standard("PHASE", |o, _| or_else(o["status"]["phase"].text(), "Pending")),
-        standard("MINMEMBER", |o, _| o["spec"]["minMember"].number().max(1).to_string()),
+        standard("PHASE", |o, _| or_else(PodGroup::new(o).status().phase(), "Pending")),
+        standard("MINMEMBER", |o, _| {
+            PodGroup::new(o).spec().min_member().unwrap_or(0).max(1).to_string()
+        }),
         AGE,
     ],
     ..Strategy::DEFAULT

@@ -1,7 +1,7 @@
 //! PriorityClasses. The state applies them to new pods.
-use crate::{Causes, Document, FieldValue, Request, Strategy};
-use sampan_api::{ApiError, Key, Reason, Selection};
-use sampan_printers::columns::{AGE, NAME, or_else, standard};
+use crate::{Causes, Document, Request, Strategy};
+use sampan_api::{ApiError, Key, Reason, Selection, views::PriorityClass};
+use sampan_printers::columns::{AGE, NAME, standard};
 use sampan_state::priority::{self, Class, PREEMPTS, SYSTEM_CLASSES};
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ pub(crate) const PRIORITY_CLASS: Strategy = Strategy {
     check_deletion,
     columns: &[
         NAME,
-        standard("VALUE", |o, _| o["value"].number().to_string()),
+        standard("VALUE", |o, _| PriorityClass::new(o).value().to_string()),
         standard("GLOBAL-DEFAULT", |o, _| is_default(o).to_string()),
         AGE,
         standard("PREEMPTIONPOLICY", |o, _| preemption(o)),
@@ -30,8 +30,9 @@ pub(crate) const PRIORITY_CLASS: Strategy = Strategy {
 
 fn validate(class: &Document, causes: &mut Causes) {
     let name = class.metadata.name.as_str();
-    let value = class["value"].number();
+    let value = class.get(PriorityClass::VALUE);
     let system = SYSTEM_CLASSES.iter().find(|(known, ..)| *known == name);
+
     match system {
         Some((_, system_value, _)) if i64::from(*system_value) != value => {
             causes.add(
@@ -47,6 +48,7 @@ fn validate(class: &Document, causes: &mut Causes) {
         }
         _ => {}
     }
+
     if system.is_none() && name.starts_with(SYSTEM_PREFIX) {
         let message = format!("priority class names with '{SYSTEM_PREFIX}' prefix are reserved for system use only");
         causes.add("metadata.name", message);
@@ -54,21 +56,23 @@ fn validate(class: &Document, causes: &mut Causes) {
 }
 
 fn normalize(class: &mut Document) {
-    if class["preemptionPolicy"].is_null() {
-        class.set("preemptionPolicy", PREEMPTS);
+    if class[PriorityClass::PREEMPTION_POLICY.name].is_null() {
+        class.set(PriorityClass::PREEMPTION_POLICY.name, PREEMPTS);
     }
-    if class["value"].is_null() {
-        class.set("value", 0);
+    if class[PriorityClass::VALUE.name].is_null() {
+        class.set(PriorityClass::VALUE.name, 0);
     }
 }
 
 fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
-    if stored["value"] != next["value"] {
+    if stored[PriorityClass::VALUE.name] != next[PriorityClass::VALUE.name] {
         causes.immutable("value", ": may not be changed in an update");
     }
-    let [before, after] = [stored, next].map(|class| class["preemptionPolicy"].as_str().unwrap_or(PREEMPTS));
+
+    let field = PriorityClass::PREEMPTION_POLICY.name;
+    let [before, after] = [stored, next].map(|class| class[field].as_str().unwrap_or(PREEMPTS));
     if before != after {
-        causes.immutable("preemptionPolicy", "");
+        causes.immutable(field, "");
     }
 }
 
@@ -78,10 +82,11 @@ fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
 /// # Errors
 /// `Forbidden`, with the other default class.
 fn one_default(request: &Request<'_>, class: &mut Document) -> Result<(), ApiError> {
-    let name = &class.metadata.name;
-    if class["globalDefault"] != true {
+    if !class.get(PriorityClass::GLOBAL_DEFAULT) {
         return Ok(());
     }
+
+    let name = &class.metadata.name;
     let classes = Selection::of(priority::CLASSES);
     let mut others = request.state.list(&classes).filter(|(key, _)| *key.name != **name);
     match others.find(|(_, other)| Class::of(other).1) {
@@ -107,11 +112,11 @@ fn check_deletion(key: &Key) -> Result<(), ApiError> {
 
 /// Reports whether it is the default class.
 pub fn is_default(class: &Value) -> bool {
-    class["globalDefault"] == true
+    PriorityClass::new(class).global_default()
 }
 
 pub fn preemption(class: &Value) -> String {
-    or_else(class["preemptionPolicy"].text(), PREEMPTS)
+    PriorityClass::new(class).preemption_policy().to_owned()
 }
 
 #[cfg(test)]

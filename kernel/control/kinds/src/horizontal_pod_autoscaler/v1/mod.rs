@@ -6,11 +6,20 @@ pub mod patch;
 mod tests;
 
 use metrics::Side;
-use sampan_api::ApiError;
+use sampan_api::{
+    ApiError,
+    views::{
+        HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec as Spec, HorizontalPodAutoscalerSpecV1 as SpecV1,
+        HorizontalPodAutoscalerStatus as Status, HorizontalPodAutoscalerStatusV1 as StatusV1, ObjectMeta,
+    },
+};
 use serde_json::{Value, json};
 
 pub const API_VERSION: &str = "autoscaling/v1";
 const STORED_VERSION: &str = "autoscaling/v2";
+
+const SPEC: &str = HorizontalPodAutoscaler::SPEC.name;
+const STATUS: &str = HorizontalPodAutoscaler::STATUS.name;
 
 const ANNOTATION_PREFIX: &str = "autoscaling.alpha.kubernetes.io/";
 
@@ -31,26 +40,26 @@ struct StoredField {
 
 static FIELDS: [StoredField; 4] = [
     StoredField {
-        part: "spec",
-        name: "metrics",
+        part: SPEC,
+        name: Spec::METRICS.name,
         annotation: "metrics",
-        metrics: Some((Side::Target, "targetCPUUtilizationPercentage")),
+        metrics: Some((Side::Target, SpecV1::TARGET_CPU_UTILIZATION_PERCENTAGE.name)),
     },
     StoredField {
-        part: "spec",
-        name: "behavior",
+        part: SPEC,
+        name: Spec::BEHAVIOR.name,
         annotation: "behavior",
         metrics: None,
     },
     StoredField {
-        part: "status",
-        name: "currentMetrics",
+        part: STATUS,
+        name: Status::CURRENT_METRICS.name,
         annotation: "current-metrics",
-        metrics: Some((Side::Current, "currentCPUUtilizationPercentage")),
+        metrics: Some((Side::Current, StatusV1::CURRENT_CPU_UTILIZATION_PERCENTAGE.name)),
     },
     StoredField {
-        part: "status",
-        name: "conditions",
+        part: STATUS,
+        name: Status::CONDITIONS.name,
         annotation: "conditions",
         metrics: None,
     },
@@ -70,6 +79,23 @@ fn put(mut place: &mut Value, path: &[&str], value: Value) {
         place = &mut place[*name];
     }
     *place = value;
+}
+
+fn take_annotation(object: &mut Value, name: &str) -> Option<Value> {
+    let metadata = object.get_mut(HorizontalPodAutoscaler::METADATA.name)?;
+    metadata
+        .get_mut(ObjectMeta::ANNOTATIONS.name)?
+        .as_object_mut()?
+        .remove(name)
+}
+
+fn put_annotation(object: &mut Value, name: &str, text: String) {
+    let path = [
+        HorizontalPodAutoscaler::METADATA.name,
+        ObjectMeta::ANNOTATIONS.name,
+        name,
+    ];
+    put(object, &path, text.into());
 }
 
 /// Changes the first letter of all keys: the annotation with the behavior has the names of Go's fields.
@@ -98,49 +124,52 @@ impl StoredField {
 
     /// Moves the field of a stored object to its places in version 1.
     fn show(&self, object: &mut Value) {
-        take(object, "/metadata/annotations", &self.annotation());
+        take_annotation(object, &self.annotation());
         let Some(mut value) = take(object, &format!("/{}", self.part), self.name) else {
             return;
         };
+
         if let (Some((side, field)), Value::Array(all)) = (self.metrics, &mut value) {
-            if let Some((at, percent)) = all
-                .iter()
-                .enumerate()
-                .find_map(|(at, one)| Some((at, side.cpu_of(one)?)))
-            {
-                put(object, &[self.part, field], percent.into());
-                // Kubernetes repeats it among the current metrics.
-                if side == Side::Target {
-                    all.remove(at);
-                    if at < all.len() {
-                        put(object, &["metadata", "annotations", CPU_INDEX], at.to_string().into());
-                    }
-                }
-            }
+            self.show_cpu(object, side, field, all);
             if all.is_empty() {
                 return;
             }
             *all = all.iter().map(|one| side.older(one)).collect();
-        } else if self.name == "behavior" {
+        } else if self.name == Spec::BEHAVIOR.name {
             value = recased(value, char::to_ascii_uppercase);
         }
-        put(
-            object,
-            &["metadata", "annotations", &self.annotation()],
-            value.to_string().into(),
-        );
+
+        put_annotation(object, &self.annotation(), value.to_string());
+    }
+
+    /// Writes the utilization of the processor to its field of version 1, if it is among the metrics.
+    fn show_cpu(&self, object: &mut Value, side: Side, field: &str, metrics: &mut Vec<Value>) {
+        let mut numbered = metrics.iter().enumerate();
+        let Some((at, percent)) = numbered.find_map(|(at, one)| Some((at, side.cpu_of(one)?))) else {
+            return;
+        };
+        put(object, &[self.part, field], percent.into());
+
+        // Kubernetes repeats it among the current metrics.
+        if side == Side::Target {
+            metrics.remove(at);
+            if at < metrics.len() {
+                put_annotation(object, CPU_INDEX, at.to_string());
+            }
+        }
     }
 
     /// Removes the field's places from an object of version 1, and returns its stored value; null if it has none.
     fn extract(&self, object: &mut Value) -> Result<Value, ApiError> {
         let name = self.annotation();
         let malformed = |why: String| ApiError::bad_request(format!("the annotation {name} is malformed: {why}"));
-        let value = match take(object, "/metadata/annotations", &name) {
+        let value = match take_annotation(object, &name) {
             Some(Value::String(text)) => {
                 sampan_api::json::read(text.as_bytes()).map_err(|error| malformed(error.to_string()))?
             }
             _ => Value::Null,
         };
+
         let Some((side, field)) = self.metrics else {
             return Ok(recased(value, char::to_ascii_lowercase));
         };
@@ -149,10 +178,11 @@ impl StoredField {
             Value::Array(all) => all.iter().map(|one| side.newer(one)).collect(),
             _ => return Err(malformed("expected a list".to_owned())),
         };
+
         let percent = take(object, &format!("/{}", self.part), field).filter(|percent| !percent.is_null());
         let cpu = percent.map(|percent| side.cpu(percent));
         if side == Side::Target {
-            let index = take(object, "/metadata/annotations", CPU_INDEX);
+            let index = take_annotation(object, CPU_INDEX);
             let at = index
                 .and_then(|text| text.as_str()?.parse().ok())
                 .unwrap_or(usize::MAX)
@@ -169,13 +199,17 @@ pub fn from_stored(object: &mut Value) {
     for field in &FIELDS {
         field.show(object);
     }
-    take(object, "/status", "history");
-    for name in ["currentReplicas", "desiredReplicas"] {
-        if object["status"][name].is_null() {
-            put(object, &["status", name], 0.into());
+
+    if let Some(Value::Object(status)) = object.get_mut(STATUS) {
+        status.remove(Status::HISTORY.name);
+    }
+    for name in [StatusV1::CURRENT_REPLICAS.name, StatusV1::DESIRED_REPLICAS.name] {
+        if object[STATUS][name].is_null() {
+            put(object, &[STATUS, name], 0.into());
         }
     }
-    put(object, &["apiVersion"], API_VERSION.into());
+
+    put(object, &[HorizontalPodAutoscaler::API_VERSION.name], API_VERSION.into());
 }
 
 /// Converts an object to the stored version.
@@ -190,7 +224,11 @@ pub fn to_stored(object: &mut Value) -> Result<(), ApiError> {
             put(object, &[field.part, field.name], value);
         }
     }
-    put(object, &["apiVersion"], STORED_VERSION.into());
+    put(
+        object,
+        &[HorizontalPodAutoscaler::API_VERSION.name],
+        STORED_VERSION.into(),
+    );
     Ok(())
 }
 

@@ -42,32 +42,44 @@ pub fn take_changes(patch: &mut Value) -> Result<Vec<Change>, ApiError> {
     if let Some(version) = patch.get_mut("apiVersion") {
         *version = STORED_VERSION.into();
     }
+
     let mut changes = Vec::new();
-    for (field, path) in FIELDS
-        .iter()
-        .flat_map(|field| places(field).into_iter().map(move |path| (field, path)))
-    {
-        let value = if let Value::Array(operations) = &mut *patch {
-            let place = pointer(&path);
-            let sets = |one: &mut Value| {
-                one.get("path").is_some_and(|path| *path == place)
-                    && ["add", "replace", "remove"].iter().any(|op| one["op"] == *op)
-            };
-            let last = Vec::from_iter(operations.extract_if(.., sets)).pop();
-            last.map(|one| one["value"].clone())
-        } else {
-            path.split_last()
-                .and_then(|(name, parent)| take(patch, &pointer(parent), name))
-        };
-        changes.extend(value.map(|value| Change { field, path, value }));
+    for field in &FIELDS {
+        for path in places(field) {
+            let value = take_value(patch, &path);
+            changes.extend(value.map(|value| Change { field, path, value }));
+        }
     }
+
+    refuse_unconverted(patch)?;
+    Ok(changes)
+}
+
+/// Removes what a patch sets at a path, and returns the last value.
+fn take_value(patch: &mut Value, path: &[String]) -> Option<Value> {
+    let Value::Array(operations) = patch else {
+        let (name, parent) = path.split_last()?;
+        return take(patch, &pointer(parent), name);
+    };
+
+    let place = pointer(path);
+    let sets = |one: &mut Value| {
+        one.get("path").is_some_and(|path| *path == place)
+            && ["add", "replace", "remove"].iter().any(|op| one["op"] == *op)
+    };
+    let last = Vec::from_iter(operations.extract_if(.., sets)).pop();
+    last.map(|one| one["value"].clone())
+}
+
+/// Refuses a JSON patch that still mentions a place of version 1.
+fn refuse_unconverted(patch: &Value) -> Result<(), ApiError> {
     let names = ["CPUUtilizationPercentage", ANNOTATION_PREFIX.trim_end_matches('/')];
     let rest = patch.as_array().map(|_| patch.to_string()).unwrap_or_default();
     match names.iter().find(|name| rest.contains(**name)) {
         Some(name) => Err(ApiError::bad_request(format!(
             "a JSON patch can only add, replace or remove {name} at its own path: use a merge patch, or {STORED_VERSION}"
         ))),
-        None => Ok(changes),
+        None => Ok(()),
     }
 }
 
@@ -81,6 +93,7 @@ pub fn add_changes(patch: &mut Value, changes: &[Change], mut object: Value) -> 
         let path = Vec::from_iter(change.path.iter().map(String::as_str));
         put(&mut object, &path, change.value.clone());
     }
+
     for field in &FIELDS {
         if !changes.iter().any(|change| change.field.name == field.name) {
             continue;
