@@ -1,9 +1,11 @@
 //! DaemonSets.
 use crate::{
-    Causes, Document, FieldValue, Strategy,
+    Causes, Document, Strategy,
     workload::{self, ROLLING, rolling_amount},
 };
+use sampan_api::views::{DaemonSet, DaemonSetStatus, RollingUpdateDaemonSet};
 use sampan_printers::columns::{AGE, NAME, joined, standard};
+use serde_json::Value;
 
 pub(crate) const DAEMON_SET: Strategy = Strategy {
     kinds: &["DaemonSet"],
@@ -14,19 +16,13 @@ pub(crate) const DAEMON_SET: Strategy = Strategy {
     history: Some("controllerrevisions.apps"),
     columns: &[
         NAME,
-        standard("DESIRED", |o, _| {
-            o["status"]["desiredNumberScheduled"].number().to_string()
-        }),
-        standard("CURRENT", |o, _| {
-            o["status"]["currentNumberScheduled"].number().to_string()
-        }),
-        standard("READY", |o, _| o["status"]["numberReady"].number().to_string()),
-        standard("UP-TO-DATE", |o, _| {
-            o["status"]["updatedNumberScheduled"].number().to_string()
-        }),
-        standard("AVAILABLE", |o, _| o["status"]["numberAvailable"].number().to_string()),
+        standard("DESIRED", |o, _| status(o).desired_number_scheduled().to_string()),
+        standard("CURRENT", |o, _| status(o).current_number_scheduled().to_string()),
+        standard("READY", |o, _| status(o).number_ready().to_string()),
+        standard("UP-TO-DATE", |o, _| status(o).updated_number_scheduled().to_string()),
+        standard("AVAILABLE", |o, _| status(o).number_available().to_string()),
         standard("NODE SELECTOR", |o, _| {
-            joined(&o["spec"]["template"]["spec"]["nodeSelector"])
+            joined(DaemonSet::new(o).spec().template().spec().node_selector().json())
         }),
         AGE,
         workload::CONTAINERS,
@@ -36,13 +32,18 @@ pub(crate) const DAEMON_SET: Strategy = Strategy {
     ..workload::WORKLOAD
 };
 
+fn status(set: &Value) -> DaemonSetStatus<'_> {
+    DaemonSet::new(set).status()
+}
+
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    let rolling = workload::update_strategy(spec, causes);
-    let message = match (
-        rolling_amount(rolling, "maxSurge", 0, causes),
-        rolling_amount(rolling, "maxUnavailable", 1, causes),
-    ) {
+    workload::set_of_pods(workload::spec(object), causes);
+
+    let rolling = object.get(DaemonSet::SPEC).update_strategy().rolling_update();
+    let surge = rolling_amount(rolling.json(), RollingUpdateDaemonSet::MAX_SURGE.name, 0, causes);
+    let unavailable = rolling_amount(rolling.json(), RollingUpdateDaemonSet::MAX_UNAVAILABLE.name, 1, causes);
+
+    let message = match (surge, unavailable) {
         (Some(0), Some(0)) => "must not be 0 when maxSurge is 0: the rollout could not proceed",
         (Some(1..), Some(1..)) => "must be 0 when maxSurge is not 0; its default is 1",
         _ => return,

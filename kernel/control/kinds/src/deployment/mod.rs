@@ -1,10 +1,7 @@
 //! Deployments.
-use crate::{Causes, Document, FieldValue, Strategy, type_table::Scope, workload};
+use crate::{Causes, Document, Strategy, causes::is_empty_selector, type_table::Scope, workload};
+use sampan_api::views::{Deployment, DeploymentSpec, DeploymentStrategy};
 use sampan_printers::columns::{AGE, NAME, standard};
-use serde_json::Value;
-
-/// Kubernetes' default of `progressDeadlineSeconds`.
-const PROGRESS_DEADLINE_SECONDS: i64 = 600;
 
 pub(crate) const DEPLOYMENT: Strategy = Strategy {
     kinds: &["Deployment"],
@@ -12,7 +9,7 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
     validate_client,
     // A patch of the type alone keeps the stored `rollingUpdate`, which the defaults would remove.
     type_rules: &[("DeploymentStrategy", Scope::Client, |strategy, causes| {
-        only_for_rolling_update("rollingUpdate", strategy, causes);
+        only_for_rolling_update("rollingUpdate", DeploymentStrategy::new(strategy), causes);
     })],
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
@@ -20,11 +17,18 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
     columns: &[
         NAME,
         standard("READY", |o, _| {
-            format!("{}/{}", o["status"]["readyReplicas"].number(), workload::wanted(o))
+            let deployment = Deployment::new(o);
+            format!(
+                "{}/{}",
+                deployment.status().ready_replicas(),
+                deployment.spec().replicas()
+            )
         }),
-        standard("UP-TO-DATE", |o, _| o["status"]["updatedReplicas"].number().to_string()),
+        standard("UP-TO-DATE", |o, _| {
+            Deployment::new(o).status().updated_replicas().to_string()
+        }),
         standard("AVAILABLE", |o, _| {
-            o["status"]["availableReplicas"].number().to_string()
+            Deployment::new(o).status().available_replicas().to_string()
         }),
         AGE,
         workload::CONTAINERS,
@@ -36,29 +40,29 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
 
 fn validate_client(stored: Option<&Document>, object: &Document, causes: &mut Causes) {
     workload::validate_without_deadline(stored, object, causes);
-    let is_empty = crate::causes::is_empty_selector(&object["spec"]["selector"]);
+
+    let is_empty = is_empty_selector(object.get(Deployment::SPEC).selector().json());
     causes.add_if(is_empty, "spec.selector", "is empty: name the labels of the pods");
 }
 
-fn only_for_rolling_update(field: &str, strategy: &Value, causes: &mut Causes) {
-    let is_wrong = strategy["type"] == "Recreate" && !strategy["rollingUpdate"].is_null();
-    causes.add_if(
-        is_wrong,
-        field,
-        "is only for type RollingUpdate: leave it out, or change the type",
-    );
+fn only_for_rolling_update(field: &str, strategy: DeploymentStrategy<'_>, causes: &mut Causes) {
+    if strategy.type_() == DeploymentStrategy::TYPE_RECREATE && strategy.rolling_update().is_set() {
+        let message = "is only for type RollingUpdate: leave it out, or change the type";
+        causes.add(field, message);
+    }
 }
 
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    workload::replicated(spec, causes);
-    only_for_rolling_update("spec.strategy.rollingUpdate", &spec["strategy"], causes);
-    let ready = spec["minReadySeconds"].number();
-    let deadline = spec["progressDeadlineSeconds"].as_i64();
-    let seconds = deadline.unwrap_or(PROGRESS_DEADLINE_SECONDS);
+    let spec = object.get(Deployment::SPEC);
+    workload::replicated(workload::spec(object), causes);
+    only_for_rolling_update("spec.strategy.rollingUpdate", spec.strategy(), causes);
+
+    let ready = spec.min_ready_seconds();
+    let seconds = spec.progress_deadline_seconds();
     // A negative number has an error already.
     if (0..=ready).contains(&seconds) {
-        let default = if deadline.is_none() { " (the default)" } else { "" };
+        let is_given = spec.has(DeploymentSpec::PROGRESS_DEADLINE_SECONDS);
+        let default = if is_given { "" } else { " (the default)" };
         let message = format!("{seconds}{default} is not more than minReadySeconds, which is {ready}");
         causes.add("spec.progressDeadlineSeconds", message);
     }

@@ -1,14 +1,18 @@
 //! The changes of its template that a suspended Job allows, with which queues such as Kueue size and place it.
-use crate::{Causes, Document, FieldValue};
-use sampan_api::pod_model::conditions;
+use crate::{Causes, Document};
+use sampan_api::{
+    pod_model::conditions,
+    views::{Job, JobCondition, JobStatus, PodSpec, PodTemplateSpec},
+};
 use sampan_state::merge_patch;
 use serde_json::{Value, json};
 
 pub fn check_template(stored: &Document, next: &Document, causes: &mut Causes) {
-    let [old, new] = [stored, next].map(|job| &job["spec"]["template"]);
+    let [old, new] = [stored, next].map(|job| job.get(Job::SPEC).template());
     if old == new {
         return;
     }
+
     if fixed_fields(old) != fixed_fields(new) {
         causes.immutable("spec.template", ": delete the job and create it again");
     } else if !is_suspended(stored) {
@@ -21,18 +25,21 @@ pub fn check_template(stored: &Document, next: &Document, causes: &mut Causes) {
 
 /// Returns whether a Job is suspended, and its controller has not started it or has stopped it.
 fn is_suspended(job: &Document) -> bool {
-    let status = &job["status"];
-    let is_stopped = conditions::find(status, "Suspended").is_some_and(|condition| condition["status"] == "True");
-    job["spec"]["suspend"] == true && (is_stopped || status["startTime"].is_null()) && status["active"].number() == 0
+    let status = job.get(Job::STATUS);
+    let suspended = conditions::find(status.json(), "Suspended").map(JobCondition::new);
+    let is_stopped = suspended.is_some_and(|condition| condition.status() == "True");
+
+    job.get(Job::SPEC).suspend() && (is_stopped || !status.has(JobStatus::START_TIME)) && status.active() == 0
 }
 
 /// Returns the spec of a template without its scheduling directives and the resources of its containers.
-fn fixed_fields(template: &Value) -> Value {
-    let mut spec = template["spec"].clone();
+fn fixed_fields(template: PodTemplateSpec<'_>) -> Value {
+    let mut spec = template.spec().json().clone();
     let directives =
         json!({"affinity": {"nodeAffinity": null}, "nodeSelector": null, "schedulingGates": null, "tolerations": null});
     merge_patch(&mut spec, &directives);
-    for list in ["containers", "initContainers"] {
+
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         for container in spec[list].as_array_mut().into_iter().flatten() {
             merge_patch(container, &json!({"resources": null}));
         }

@@ -1,63 +1,77 @@
 //! The columns of pods. STATUS follows kubectl's rules.
-use crate::FieldValue;
-use sampan_api::pod_model::{containers::is_json_sidecar, is_finished};
+use sampan_api::{
+    pod_model::{containers::is_json_sidecar, is_finished},
+    views::{Container, ContainerStateTerminated, ContainerStatus, ObjectMeta, Pod, PodCondition, PodSpec, PodStatus},
+};
 use sampan_printers::{
     Moment,
     columns::{AGE, Column, Fields, NAME, WHOLE, or_none, standard, wide},
     json::{condition, is_true},
 };
-use serde_json::Value;
 
 pub const COLUMNS: &[Column] = &[
     NAME,
-    standard("READY", |o, _| ready(o)),
-    standard("STATUS", |o, _| status(o)),
-    standard("RESTARTS", restarts),
+    standard("READY", |o, _| ready(Pod::new(o))),
+    standard("STATUS", |o, _| status(Pod::new(o))),
+    standard("RESTARTS", |o, now| restarts(Pod::new(o), now)),
     AGE,
-    wide("IP", |o, _| or_none(o["status"]["podIP"].text())),
-    wide("NODE", |o, _| or_none(o["spec"]["nodeName"].text())),
+    wide("IP", |o, _| or_none(Pod::new(o).status().pod_ip())),
+    wide("NODE", |o, _| or_none(Pod::new(o).spec().node_name())),
     wide("NOMINATED NODE", |o, _| {
-        or_none(o["status"]["nominatedNodeName"].text())
+        or_none(Pod::new(o).status().nominated_node_name())
     }),
-    wide("READINESS GATES", |o, _| gates(o)),
+    wide("READINESS GATES", |o, _| gates(Pod::new(o))),
 ];
 
 /// The fields that [`COLUMNS`] read. Pods are large, and their lists are the longest.
-pub const COLUMN_FIELDS: Fields = Fields(&[("metadata", METADATA), ("spec", SPEC), ("status", STATUS)]);
+pub const COLUMN_FIELDS: Fields = Fields(&[
+    (Pod::METADATA.name, METADATA),
+    (Pod::SPEC.name, SPEC),
+    (Pod::STATUS.name, STATUS),
+]);
 
 const METADATA: Fields = Fields(&[
-    ("name", WHOLE),
-    ("creationTimestamp", WHOLE),
-    ("deletionTimestamp", WHOLE),
+    (ObjectMeta::NAME.name, WHOLE),
+    (ObjectMeta::CREATION_TIMESTAMP.name, WHOLE),
+    (ObjectMeta::DELETION_TIMESTAMP.name, WHOLE),
 ]);
 
 const SPEC: Fields = Fields(&[
     // Containers are only counted.
-    ("containers", Fields(&[("restartPolicy", WHOLE)])),
-    ("initContainers", Fields(&[("name", WHOLE), ("restartPolicy", WHOLE)])),
-    ("nodeName", WHOLE),
-    ("readinessGates", WHOLE),
+    (
+        PodSpec::CONTAINERS.name,
+        Fields(&[(Container::RESTART_POLICY.name, WHOLE)]),
+    ),
+    (PodSpec::INIT_CONTAINERS.name, INIT_CONTAINER),
+    (PodSpec::NODE_NAME.name, WHOLE),
+    (PodSpec::READINESS_GATES.name, WHOLE),
 ]);
+
+const INIT_CONTAINER: Fields = Fields(&[(Container::NAME.name, WHOLE), (Container::RESTART_POLICY.name, WHOLE)]);
 
 const STATUS: Fields = Fields(&[
-    ("conditions", CONDITION),
-    ("containerStatuses", CONTAINER_STATUS),
-    ("initContainerStatuses", CONTAINER_STATUS),
-    ("nominatedNodeName", WHOLE),
-    ("phase", WHOLE),
-    ("podIP", WHOLE),
-    ("reason", WHOLE),
+    (PodStatus::CONDITIONS.name, CONDITION),
+    (PodStatus::CONTAINER_STATUSES.name, CONTAINER_STATUS),
+    (PodStatus::INIT_CONTAINER_STATUSES.name, CONTAINER_STATUS),
+    (PodStatus::NOMINATED_NODE_NAME.name, WHOLE),
+    (PodStatus::PHASE.name, WHOLE),
+    (PodStatus::POD_IP.name, WHOLE),
+    (PodStatus::REASON.name, WHOLE),
 ]);
 
-const CONDITION: Fields = Fields(&[("type", WHOLE), ("status", WHOLE), ("reason", WHOLE)]);
+const CONDITION: Fields = Fields(&[
+    (PodCondition::TYPE.name, WHOLE),
+    (PodCondition::STATUS.name, WHOLE),
+    (PodCondition::REASON.name, WHOLE),
+]);
 
 const CONTAINER_STATUS: Fields = Fields(&[
-    ("lastState", WHOLE),
-    ("name", WHOLE),
-    ("ready", WHOLE),
-    ("restartCount", WHOLE),
-    ("started", WHOLE),
-    ("state", WHOLE),
+    (ContainerStatus::LAST_STATE.name, WHOLE),
+    (ContainerStatus::NAME.name, WHOLE),
+    (ContainerStatus::READY.name, WHOLE),
+    (ContainerStatus::RESTART_COUNT.name, WHOLE),
+    (ContainerStatus::STARTED.name, WHOLE),
+    (ContainerStatus::STATE.name, WHOLE),
 ]);
 
 /// Summary of the states of all containers.
@@ -71,31 +85,30 @@ struct Summary {
 }
 
 /// Returns the number of ready containers and of all: `1/2`.
-fn ready(pod: &Value) -> String {
-    let sidecars = pod["spec"]["initContainers"]
-        .items()
+fn ready(pod: Pod<'_>) -> String {
+    let spec = pod.spec();
+    let sidecars = spec
+        .init_containers()
         .iter()
-        .filter(|container| is_json_sidecar(container))
-        .count();
-    let statuses = pod["spec"]["containers"].items().len() + sidecars;
-    format!("{}/{statuses}", summary(pod).ready)
+        .filter(|init| is_json_sidecar(init.json()));
+    let all = spec.containers().len() + sidecars.count();
+    format!("{}/{all}", summary(pod).ready)
 }
 
 /// Returns the status of a pod: `Running`, `CrashLoopBackOff`, `Init:0/1`, `Terminating`, …
-fn status(pod: &Value) -> String {
-    let going = !pod["metadata"]["deletionTimestamp"].is_null();
-    let phase = pod["status"]["phase"].text();
-    if going && pod["status"]["reason"].text() == "NodeLost" {
+fn status(pod: Pod<'_>) -> String {
+    let is_deleting = pod.metadata().has(ObjectMeta::DELETION_TIMESTAMP);
+    if is_deleting && pod.status().reason() == "NodeLost" {
         return "Unknown".to_owned();
     }
-    if going && !is_finished(phase) {
+    if is_deleting && !is_finished(pod.status().phase()) {
         return "Terminating".to_owned();
     }
     summary(pod).reason
 }
 
 /// Returns the number of restarts and the age of the last one: `3 (2m ago)`.
-fn restarts(pod: &Value, now: Moment) -> String {
+fn restarts(pod: Pod<'_>, now: Moment) -> String {
     let summary = summary(pod);
     if summary.restarts == 0 || summary.last_restart.is_empty() {
         return summary.restarts.to_string();
@@ -104,110 +117,111 @@ fn restarts(pod: &Value, now: Moment) -> String {
 }
 
 /// Returns the number of passed readiness gates and of all: `1/2`, or `<none>`.
-fn gates(pod: &Value) -> String {
-    let gates = pod["spec"]["readinessGates"].items();
+fn gates(pod: Pod<'_>) -> String {
+    let gates = pod.spec().readiness_gates();
     if gates.is_empty() {
         return "<none>".to_owned();
     }
-    let passed = gates
-        .iter()
-        .filter(|gate| is_true(pod, gate["conditionType"].text()))
-        .count();
-    format!("{passed}/{}", gates.len())
+
+    let passed = gates.iter().filter(|gate| is_true(pod.json(), gate.condition_type()));
+    format!("{}/{}", passed.count(), gates.len())
 }
 
-fn summary(pod: &Value) -> Summary {
-    let phase = pod["status"]["phase"].text();
-    let reason = match pod["status"]["reason"].text() {
-        "" if phase.is_empty() => "Pending",
-        "" => phase,
-        reason => reason,
+fn summary(pod: Pod<'_>) -> Summary {
+    let status = pod.status();
+    let scheduled = PodCondition::new(condition(pod.json(), "PodScheduled"));
+    let reason = match (status.reason(), status.phase()) {
+        _ if scheduled.reason() == "SchedulingGated" => "SchedulingGated",
+        ("", "") => "Pending",
+        ("", phase) => phase,
+        (reason, _) => reason,
     };
     let mut summary = Summary {
         reason: reason.to_owned(),
         ..Summary::default()
     };
-    let scheduled = condition(pod, "PodScheduled");
-    if scheduled["reason"] == "SchedulingGated" {
-        "SchedulingGated".clone_into(&mut summary.reason);
-    }
-    let initializing = init_containers(pod, &mut summary);
-    if !initializing || is_true(pod, "Initialized") {
+
+    let is_initializing = init_containers(pod, &mut summary);
+    if !is_initializing || is_true(pod.json(), "Initialized") {
         containers(pod, &mut summary);
     }
     summary
 }
 
 /// Summarizes the init containers. Returns whether one is not finished yet, which then determines the reason.
-fn init_containers(pod: &Value, summary: &mut Summary) -> bool {
-    let specs = pod["spec"]["initContainers"].items();
+fn init_containers(pod: Pod<'_>, summary: &mut Summary) -> bool {
+    let specs = pod.spec().init_containers();
     let mut sidecar_restarts = 0;
-    for (index, status) in pod["status"]["initContainerStatuses"].indexed() {
-        let name = status["name"].text();
-        let sidecar = specs
-            .iter()
-            .find(|container| container["name"].text() == name)
-            .is_some_and(is_json_sidecar);
-        summary.restarts += status["restartCount"].number();
-        note_restart(status, summary);
-        let terminated = &status["state"]["terminated"];
-        if sidecar && status["started"] == true {
-            sidecar_restarts += status["restartCount"].number();
-            summary.ready += usize::from(status["ready"] == true);
+    for (index, status) in pod.status().init_container_statuses().iter().enumerate() {
+        note_restarts(status, summary);
+
+        let spec = specs.iter().find(|init| init.name() == status.name());
+        let is_sidecar = spec.is_some_and(|init| is_json_sidecar(init.json()));
+        if is_sidecar && status.started() == Some(true) {
+            sidecar_restarts += status.restart_count();
+            summary.ready += usize::from(status.ready());
             continue;
         }
-        if !terminated.is_null() && terminated["exitCode"].number() == 0 {
+
+        let terminated = status.state().terminated();
+        if terminated.is_set() && terminated.exit_code() == 0 {
             continue;
         }
-        let waiting = status["state"]["waiting"]["reason"].text();
-        summary.reason = if !terminated.is_null() {
-            format!("Init:{}", ending(terminated))
-        } else if !waiting.is_empty() && waiting != "PodInitializing" {
-            format!("Init:{waiting}")
-        } else {
-            format!("Init:{index}/{}", specs.len())
+
+        summary.reason = match status.state().waiting().reason() {
+            _ if terminated.is_set() => format!("Init:{}", ending(terminated)),
+            "" | "PodInitializing" => format!("Init:{index}/{}", specs.len()),
+            waiting => format!("Init:{waiting}"),
         };
         return true;
     }
+
     // Restarts of finished init containers no longer count.
     summary.restarts = sidecar_restarts;
     false
 }
 
-fn containers(pod: &Value, summary: &mut Summary) {
-    let mut running = false;
-    for status in pod["status"]["containerStatuses"].items().iter().rev() {
-        summary.restarts += status["restartCount"].number();
-        note_restart(status, summary);
-        let terminated = &status["state"]["terminated"];
-        let waiting = status["state"]["waiting"]["reason"].text();
+fn containers(pod: Pod<'_>, summary: &mut Summary) {
+    let mut is_running = false;
+    for status in pod.status().container_statuses().iter().rev() {
+        note_restarts(status, summary);
+
+        let state = status.state();
+        let waiting = state.waiting().reason();
         if !waiting.is_empty() {
             waiting.clone_into(&mut summary.reason);
-        } else if !terminated.is_null() {
-            summary.reason = ending(terminated);
-        } else if status["ready"] == true && !status["state"]["running"].is_null() {
-            running = true;
+        } else if state.terminated().is_set() {
+            summary.reason = ending(state.terminated());
+        } else if status.ready() && state.running().is_set() {
+            is_running = true;
             summary.ready += 1;
         }
     }
-    if summary.reason == "Completed" && running {
-        let word = if is_true(pod, "Ready") { "Running" } else { "NotReady" };
+
+    if summary.reason == "Completed" && is_running {
+        let word = if is_true(pod.json(), "Ready") {
+            "Running"
+        } else {
+            "NotReady"
+        };
         word.clone_into(&mut summary.reason);
     }
 }
 
-fn note_restart(status: &Value, summary: &mut Summary) {
+fn note_restarts(status: ContainerStatus<'_>, summary: &mut Summary) {
+    summary.restarts += status.restart_count();
+
     // RFC 3339 in UTC sorts as text.
-    let finished = status["lastState"]["terminated"]["finishedAt"].text();
+    let finished = status.last_state().terminated().finished_at().unwrap_or_default();
     if finished > summary.last_restart.as_str() {
         finished.clone_into(&mut summary.last_restart);
     }
 }
 
 /// Returns the reason why a container terminated.
-fn ending(terminated: &Value) -> String {
-    match (terminated["reason"].text(), terminated["signal"].number()) {
-        ("", 0) => format!("ExitCode:{}", terminated["exitCode"].number()),
+fn ending(terminated: ContainerStateTerminated<'_>) -> String {
+    match (terminated.reason(), terminated.signal()) {
+        ("", 0) => format!("ExitCode:{}", terminated.exit_code()),
         ("", signal) => format!("Signal:{signal}"),
         (reason, _) => reason.to_owned(),
     }
@@ -216,7 +230,7 @@ fn ending(terminated: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn the_chosen_fields_give_the_cells_of_the_whole_pod() {

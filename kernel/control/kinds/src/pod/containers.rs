@@ -1,10 +1,22 @@
 //! Rules of a container's probes, lifecycle hooks, restart and resize policies and environment variables.
-use super::{downward_api::field_ref, volumes::within_volume};
+use super::{
+    downward_api::field_ref,
+    lists::{containers_in, is_named},
+    volumes::within_volume,
+};
 use crate::{Causes, FieldValue};
-use sampan_api::pod_model::containers::is_json_sidecar;
-use serde_json::Value;
+use sampan_api::{
+    pod_model::containers::is_json_sidecar,
+    views::{Container, ContainerResizePolicy, FileKeySelector, PodSpec, Volume},
+};
 
-const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
+/// The fields that other init containers may not have.
+const SIDECAR_FIELDS: [&str; 4] = [
+    Container::LIVENESS_PROBE.name,
+    Container::READINESS_PROBE.name,
+    Container::STARTUP_PROBE.name,
+    Container::LIFECYCLE.name,
+];
 
 /// The fields of a pod that an environment variable can have, besides single labels and annotations.
 const FIELDS_OF_VARIABLES: [&str; 9] = [
@@ -20,110 +32,110 @@ const FIELDS_OF_VARIABLES: [&str; 9] = [
 ];
 
 /// Checks the containers of a pod's spec; `path` is its position in the object.
-pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
-    for (number, container) in spec["containers"].indexed() {
-        let at = format!("{path}.containers[{number}]");
+pub(super) fn containers(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
+    let may_restart = spec.restart_policy() != "Never";
+    for (place, container) in containers_in(spec, PodSpec::CONTAINERS) {
+        let at = format!("{path}.{place}");
         restart_policy(&at, container, causes);
-        resize_policy(&at, container, spec["restartPolicy"] != "Never", causes);
+        resize_policy(&at, container, may_restart, causes);
         variables(&at, container, spec, causes);
     }
-    for (number, container) in spec["initContainers"].indexed() {
-        let at = format!("{path}.initContainers[{number}]");
-        if !is_json_sidecar(container) {
-            for field in PROBES.iter().chain(&["lifecycle"]) {
-                if !container[*field].is_null() {
-                    let message = "is only for sidecars: set restartPolicy: Always, or leave it out";
-                    causes.add(format!("{at}.{field}"), message);
-                }
-            }
+
+    for (place, container) in containers_in(spec, PodSpec::INIT_CONTAINERS) {
+        let at = format!("{path}.{place}");
+        let is_sidecar = is_json_sidecar(container.json());
+        if !is_sidecar {
+            refuse_sidecar_fields(&at, container, causes);
         }
-        let restarts = is_json_sidecar(container) && spec["restartPolicy"] != "Never";
         restart_policy(&at, container, causes);
-        resize_policy(&at, container, restarts, causes);
+        resize_policy(&at, container, is_sidecar && may_restart, causes);
         variables(&at, container, spec, causes);
     }
 }
 
-fn restart_policy(at: &str, container: &Value, causes: &mut Causes) {
-    let rules = &container["restartPolicyRules"];
-    if !rules.items().is_empty() && container["restartPolicy"].is_null() {
-        causes.add(
-            format!("{at}.restartPolicy"),
-            "required: must specify restartPolicy when restart rules are used",
-        );
+fn refuse_sidecar_fields(at: &str, container: Container<'_>, causes: &mut Causes) {
+    for field in SIDECAR_FIELDS {
+        if !container.json()[field].is_null() {
+            let message = "is only for sidecars: set restartPolicy: Always, or leave it out";
+            causes.add(format!("{at}.{field}"), message);
+        }
     }
 }
 
-fn resize_policy(at: &str, container: &Value, may_restart: bool, causes: &mut Causes) {
-    let policies = &container["resizePolicy"];
-    for (number, policy) in policies.indexed() {
+fn restart_policy(at: &str, container: Container<'_>, causes: &mut Causes) {
+    if !container.restart_policy_rules().is_empty() && !container.has(Container::RESTART_POLICY) {
+        let message = "required: must specify restartPolicy when restart rules are used";
+        causes.add(format!("{at}.restartPolicy"), message);
+    }
+}
+
+fn resize_policy(at: &str, container: Container<'_>, may_restart: bool, causes: &mut Causes) {
+    let policies = container.resize_policy();
+    for (number, policy) in policies.iter().enumerate() {
         let at = format_args!("{at}.resizePolicy[{number}]");
-        if policies
-            .indexed()
-            .take(number.min(2))
-            .any(|(_, earlier)| earlier["resourceName"] == policy["resourceName"])
-        {
+
+        let resource = &policy.json()[ContainerResizePolicy::RESOURCE_NAME];
+        let mut earlier = policies.iter().take(number.min(2));
+        if earlier.any(|earlier| earlier.json()[ContainerResizePolicy::RESOURCE_NAME] == *resource) {
             let message = "has a policy already: remove one of the two";
             causes.add(format_args!("{at}.resourceName"), message);
         }
-        if policy["restartPolicy"] == "RestartContainer" && !may_restart {
+
+        if policy.restart_policy() == ContainerResizePolicy::RESTART_POLICY_RESTART_CONTAINER && !may_restart {
             let message = "must be NotRequired in an init container, and if the pod's restartPolicy is Never";
             causes.add(format_args!("{at}.restartPolicy"), message);
         }
     }
 }
 
-pub(super) fn variables(at: &str, container: &Value, spec: &Value, causes: &mut Causes) {
-    for (number, variable) in container["env"].indexed() {
+pub(super) fn variables(at: &str, container: Container<'_>, spec: PodSpec<'_>, causes: &mut Causes) {
+    for (number, variable) in container.env().iter().enumerate() {
         let at = format!("{at}.env[{number}].valueFrom");
-        let source = &variable["valueFrom"];
-        let has_value = variable["value"].as_str().is_some_and(|value| !value.is_empty());
-        if has_value && !source.is_null() {
+        let source = variable.value_from();
+        if !variable.value().is_empty() && source.is_set() {
             causes.add(&at, "cannot be set beside value: leave one of them out");
         }
+
         field_ref(
             format_args!("{at}.fieldRef"),
-            &source["fieldRef"],
+            source.field_ref(),
             &FIELDS_OF_VARIABLES,
             causes,
         );
-        if !source["fileKeyRef"].is_null() {
-            file_key_ref(&format!("{at}.fileKeyRef"), &source["fileKeyRef"], spec, causes);
+        if source.file_key_ref().is_set() {
+            file_key_ref(&format!("{at}.fileKeyRef"), source.file_key_ref(), spec, causes);
         }
     }
 }
 
-fn file_key_ref(at: &str, reference: &Value, spec: &Value, causes: &mut Causes) {
-    causes.required(at, reference, &["key", "path", "volumeName"]);
-    within_volume(
-        format!("{at}.path"),
-        reference["path"].text().trim_start_matches('/'),
-        causes,
-    );
-    if reference["key"]
-        .text()
-        .contains(|one: char| one == '=' || !(' '..='~').contains(&one))
-    {
-        causes.add(
-            format!("{at}.key"),
-            "must consist of printable ASCII characters other than '='",
-        );
+fn file_key_ref(at: &str, reference: FileKeySelector<'_>, spec: PodSpec<'_>, causes: &mut Causes) {
+    let required = [
+        FileKeySelector::KEY.name,
+        FileKeySelector::PATH.name,
+        FileKeySelector::VOLUME_NAME.name,
+    ];
+    causes.required(at, reference.json(), &required);
+    within_volume(format!("{at}.path"), reference.path().trim_start_matches('/'), causes);
+
+    let is_forbidden = |one: char| one == '=' || !(' '..='~').contains(&one);
+    if reference.key().contains(is_forbidden) {
+        let message = "must consist of printable ASCII characters other than '='";
+        causes.add(format!("{at}.key"), message);
     }
-    let name = reference["volumeName"].text();
-    let message = match spec["volumes"].items().iter().find(|volume| volume["name"] == name) {
+
+    let name = reference.volume_name();
+    let message = match spec.volumes().iter().find(|volume| is_named(volume.json(), name)) {
         None if !name.is_empty() => format!("Not found: \"{name}\""),
-        // A volume without a type becomes an emptyDir.
-        Some(volume)
-            if volume["emptyDir"].is_null()
-                && volume
-                    .entries()
-                    .any(|(field, value)| field != "name" && !value.is_null()) =>
-        {
-            format!("\"{name}\": referenced volume must be of type emptyDir")
-        }
+        Some(volume) if !is_empty_dir(volume) => format!("\"{name}\": referenced volume must be of type emptyDir"),
         _ => return,
     };
     causes.add(format!("{at}.volumeName"), message);
+}
+
+/// A volume without a type becomes an emptyDir.
+fn is_empty_dir(volume: Volume<'_>) -> bool {
+    let mut fields = volume.json().entries();
+    volume.empty_dir().is_set() || fields.all(|(field, value)| field == Volume::NAME.name || value.is_null())
 }
 
 #[cfg(test)]

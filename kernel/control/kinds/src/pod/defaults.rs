@@ -1,6 +1,11 @@
 //! Defaults of pods and pod templates that depend on other fields, as Kubernetes' API server sets them.
+use super::lists::{DECLARED, items_mut};
 use crate::strategy::{Defaulter, Defaults, text};
-use sampan_api::{image::default_pull_policy, pod_model::pod_level};
+use sampan_api::{
+    image::default_pull_policy,
+    pod_model::pod_level,
+    views::{Container, ContainerPort, ImageVolumeSource, PodSpec, ResourceRequirements, Volume},
+};
 use serde_json::{Map, Value, json};
 
 pub const BY_TYPE: &[(&str, Defaulter)] = &[
@@ -12,59 +17,65 @@ pub const BY_TYPE: &[(&str, Defaulter)] = &[
 ];
 
 fn pull_policy(container: &mut Map<String, Value>) -> Defaults {
-    vec![("imagePullPolicy", default_pull_policy(text(container, "image")).into())]
+    let policy = default_pull_policy(text(container, Container::IMAGE.name));
+    vec![(Container::IMAGE_PULL_POLICY.name, policy.into())]
 }
 
 fn volume_pull_policy(source: &mut Map<String, Value>) -> Defaults {
-    vec![("pullPolicy", default_pull_policy(text(source, "reference")).into())]
+    let policy = default_pull_policy(text(source, ImageVolumeSource::REFERENCE.name));
+    vec![(ImageVolumeSource::PULL_POLICY.name, policy.into())]
 }
 
 /// `serviceAccount` is the former name of `serviceAccountName`, and follows it.
 fn service_account(spec: &mut Map<String, Value>) -> Defaults {
-    let former = text(spec, "serviceAccount").to_owned();
-    let name = match text(spec, "serviceAccountName") {
+    let former = text(spec, PodSpec::SERVICE_ACCOUNT.name).to_owned();
+    let name = match text(spec, PodSpec::SERVICE_ACCOUNT_NAME.name) {
         "" => former.clone(),
         name => name.to_owned(),
     };
     if name.is_empty() {
         return Vec::new();
     }
+
     if former != name {
-        spec.remove("serviceAccount");
+        spec.remove(PodSpec::SERVICE_ACCOUNT.name);
     }
     vec![
-        ("serviceAccount", name.clone().into()),
-        ("serviceAccountName", name.into()),
+        (PodSpec::SERVICE_ACCOUNT.name, name.clone().into()),
+        (PodSpec::SERVICE_ACCOUNT_NAME.name, name.into()),
     ]
 }
 
 fn volume_source(volume: &mut Map<String, Value>) -> Defaults {
-    if volume.keys().any(|name| name != "name") {
+    if volume.keys().any(|name| name != Volume::NAME.name) {
         return Vec::new();
     }
-    vec![("emptyDir", json!({}))]
+    vec![(Volume::EMPTY_DIR.name, json!({}))]
 }
 
 /// Sets the defaults that pods have, but not the templates of pods. Returns whether any were missing.
 pub fn complete_pod(spec: &mut Value) -> bool {
-    let on_host = spec["hostNetwork"] == true;
+    let on_host = PodSpec::new(spec).host_network();
     let mut changed = pod_level::complete(spec);
-    let Some(spec) = spec.as_object_mut() else { return false };
-    changed |= !spec.contains_key("enableServiceLinks");
-    spec.entry("enableServiceLinks").or_insert(true.into());
-    let grace = spec.get_mut("terminationGracePeriodSeconds");
-    if let Some(grace) = grace.filter(|grace| grace.as_i64().is_some_and(i64::is_negative)) {
-        *grace = 1.into();
+    let Some(fields) = spec.as_object_mut() else {
+        return false;
+    };
+
+    changed |= !fields.contains_key(PodSpec::ENABLE_SERVICE_LINKS.name);
+    fields.entry(PodSpec::ENABLE_SERVICE_LINKS).or_insert(true.into());
+
+    if PodSpec::new(spec).termination_grace_period_seconds() < 0 {
+        spec[PodSpec::TERMINATION_GRACE_PERIOD_SECONDS] = 1.into();
         changed = true;
     }
-    for list in ["containers", "initContainers"] {
-        let containers = spec.get_mut(list).and_then(Value::as_array_mut);
-        for container in containers.into_iter().flatten().filter_map(Value::as_object_mut) {
+
+    for list in DECLARED {
+        for container in items_mut(spec, list) {
             changed |= request_limits(container);
-            let ports = container.get_mut("ports").and_then(Value::as_array_mut);
-            let ports = ports.into_iter().flatten().filter_map(Value::as_object_mut);
-            for port in ports.filter(|_| on_host) {
-                changed |= open_on_host(port);
+            if on_host {
+                for port in items_mut(container, Container::PORTS.name) {
+                    changed |= open_on_host(port);
+                }
             }
         }
     }
@@ -72,18 +83,24 @@ pub fn complete_pod(spec: &mut Value) -> bool {
 }
 
 /// Defaults each missing request of a container to its limit.
-fn request_limits(container: &mut Map<String, Value>) -> bool {
-    let Some(Value::Object(resources)) = container.get_mut("resources") else {
+fn request_limits(container: &mut Value) -> bool {
+    let Some(Value::Object(resources)) = container.get_mut(Container::RESOURCES.name) else {
         return false;
     };
-    let limits = resources.get("limits").and_then(Value::as_object).cloned();
-    let Some(limits) = limits.filter(|limits| !limits.is_empty()) else {
+    let limits = resources
+        .get(ResourceRequirements::LIMITS.name)
+        .and_then(Value::as_object);
+    let Some(limits) = limits.filter(|limits| !limits.is_empty()).cloned() else {
         return false;
     };
-    let requests = resources.entry("requests").or_insert_with(|| json!({}));
+
+    let requests = resources
+        .entry(ResourceRequirements::REQUESTS)
+        .or_insert_with(|| json!({}));
     let Some(requests) = requests.as_object_mut() else {
         return false;
     };
+
     let before = requests.len();
     for (name, limit) in limits {
         requests.entry(name).or_insert(limit);
@@ -92,12 +109,15 @@ fn request_limits(container: &mut Map<String, Value>) -> bool {
 }
 
 /// Defaults `hostPort` to `containerPort`: on the node's network, a container's port is a port of the node.
-fn open_on_host(port: &mut Map<String, Value>) -> bool {
-    let number = port.get("containerPort").cloned();
-    let is_open = port.get("hostPort").is_some_and(|number| *number != 0);
-    let (Some(number), false) = (number, is_open) else {
+fn open_on_host(port: &mut Value) -> bool {
+    let number = port.get(ContainerPort::CONTAINER_PORT.name).cloned();
+    let is_open = port
+        .get(ContainerPort::HOST_PORT.name)
+        .is_some_and(|number| *number != 0);
+    let Some(number) = number.filter(|_| !is_open) else {
         return false;
     };
-    port.insert("hostPort".to_owned(), number);
+
+    port[ContainerPort::HOST_PORT] = number;
     true
 }

@@ -1,6 +1,10 @@
 //! Rules of the resources that containers do not share: huge pages, and extended resources such as devices.
-use crate::{Causes, Document, FieldValue};
-use sampan_api::{ApiError, quantity};
+use super::lists::{containers_in, requests_and_limits};
+use crate::{Causes, Document};
+use sampan_api::{
+    ApiError, quantity,
+    views::{Pod, PodSpec, ResourceRequirements, Volume},
+};
 use serde_json::Value;
 use std::fmt::Arguments;
 
@@ -8,43 +12,51 @@ pub(super) fn amount(value: &Value) -> Option<i64> {
     value.as_i64().or_else(|| quantity::units(value.as_str()?).ok())
 }
 
+/// Returns true for the name of an extended resource.
+pub(super) fn is_device(name: &str) -> bool {
+    name.contains('/') && !name.contains("kubernetes.io/")
+}
+
 fn page_size(text: &str) -> Option<i64> {
     quantity::units(text).ok().filter(|size| *size > 0)
 }
 
 /// Checks the huge pages in the `resources` of the pod or container at `at`.
-pub(super) fn huge_pages(at: Arguments<'_>, resources: &Value, causes: &mut Causes) {
-    let (mut has_pages, mut has_others) = (false, false);
-    for list in ["requests", "limits"] {
-        for (name, value) in resources[list].entries() {
+pub(super) fn huge_pages(at: Arguments<'_>, resources: ResourceRequirements<'_>, causes: &mut Causes) {
+    let mut has_pages = false;
+    let mut has_others = false;
+    for (list, amounts) in requests_and_limits(resources) {
+        for (name, value) in amounts.iter() {
             has_others |= name == "cpu" || name == "memory";
             let Some(size) = name.strip_prefix("hugepages-") else {
                 continue;
             };
             has_pages |= amount(value) != Some(0);
+
             let field = format!("{at}.resources.{list}[{name}]");
             if page_size(size).is_none_or(|size| amount(value).unwrap_or(0) % size != 0) {
                 causes.add(field, format!("{value} is not positive integer multiple of {name}"));
-            } else if resources["limits"][name].is_null() {
+            } else if resources.limits().get(name).is_none_or(Value::is_null) {
                 causes.add(field, "Limit must be set for non overcommitable resources");
             } else if let Some(message) = differs_from_limit(resources, name, value) {
                 causes.add(field, message);
             }
         }
     }
+
     if has_pages && !has_others {
         causes.add(format!("{at}.resources"), "HugePages require cpu or memory");
     }
 }
 
-fn differs_from_limit(resources: &Value, name: &str, request: &Value) -> Option<String> {
-    let limit = resources["limits"].get(name)?;
+fn differs_from_limit(resources: ResourceRequirements<'_>, name: &str, request: &Value) -> Option<String> {
+    let limit = resources.limits().get(name)?;
     (amount(limit) != amount(request)).then(|| format!("must be equal to {name} limit of {limit}"))
 }
 
 /// Checks the medium of the volume at `at`.
-pub(super) fn medium(at: &str, volume: &Value, causes: &mut Causes) {
-    let medium = volume["emptyDir"]["medium"].text();
+pub(super) fn medium(at: &str, volume: Volume<'_>, causes: &mut Causes) {
+    let medium = volume.empty_dir().medium();
     let has_size = medium.strip_prefix("HugePages-").and_then(page_size).is_some();
     if !has_size && !matches!(medium, "" | "Memory" | "HugePages") {
         let message = format!("unknown medium \"{medium}\": expected Memory, HugePages, HugePages-SIZE or none");
@@ -58,19 +70,19 @@ pub(super) fn medium(at: &str, volume: &Value, causes: &mut Causes) {
 /// # Errors
 /// With each request that is lower.
 pub(super) fn admit(pod: &Document) -> Result<(), ApiError> {
-    if !pod.may_mention("spec", "limits") {
+    if !pod.may_mention(Pod::SPEC.name, ResourceRequirements::LIMITS.name) {
         return Ok(());
     }
+
+    let spec = pod.get(Pod::SPEC);
+    let containers = containers_in(spec, PodSpec::INIT_CONTAINERS).chain(containers_in(spec, PodSpec::CONTAINERS));
     let mut causes = Causes::default();
-    for list in ["initContainers", "containers"] {
-        for (number, container) in pod["spec"][list].indexed() {
-            let resources = &container["resources"];
-            let requests = resources["requests"].entries();
-            for (name, request) in requests.filter(|(name, _)| name.contains('/') && !name.contains("kubernetes.io/")) {
-                let is_lower = amount(request) < amount(&resources["limits"][name]);
-                if is_lower && let Some(message) = differs_from_limit(resources, name, request) {
-                    causes.add(format!("spec.{list}[{number}].resources.requests[{name}]"), message);
-                }
+    for (place, container) in containers {
+        let resources = container.resources();
+        for (name, request) in resources.requests().iter().filter(|(name, _)| is_device(name)) {
+            let is_lower = amount(request) < resources.limits().get(name).and_then(amount);
+            if is_lower && let Some(message) = differs_from_limit(resources, name, request) {
+                causes.add(format!("spec.{place}.resources.requests[{name}]"), message);
             }
         }
     }

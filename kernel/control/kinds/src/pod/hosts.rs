@@ -3,8 +3,10 @@ use crate::{
     Causes, FieldValue,
     names::{bad_dns_label, bad_name, is_dns_label},
 };
-use sampan_api::is_name;
-use serde_json::Value;
+use sampan_api::{
+    is_name,
+    views::{PodDNSConfig, PodDNSConfigOption, PodSpec},
+};
 
 /// Limits of resolvers: name servers, search domains, and the length of all search domains.
 const MAX_NAME_SERVERS: usize = 3;
@@ -15,71 +17,92 @@ const MAX_SEARCH_BYTES: usize = 2048;
 const MAX_HOSTNAME: usize = 64;
 
 /// Checks a pod's spec; `path` is its position in the object.
-pub(super) fn hosts(path: &str, spec: &Value, causes: &mut Causes) {
-    for (field, what) in [("hostname", "host name"), ("subdomain", "subdomain")] {
-        let text = spec[field].text();
+pub(super) fn hosts(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
+    for (field, text, what) in [
+        (PodSpec::HOSTNAME, spec.hostname(), "host name"),
+        (PodSpec::SUBDOMAIN, spec.subdomain(), "subdomain"),
+    ] {
         if !text.is_empty() && !is_dns_label(text) {
             causes.add(format!("{path}.{field}"), bad_dns_label(text, what));
         }
     }
-    for (at, alias) in spec["hostAliases"].indexed() {
+
+    for (at, alias) in spec.host_aliases().iter().enumerate() {
         let at = format!("{path}.hostAliases[{at}]");
-        causes.address(format_args!("{at}.ip"), alias["ip"].text());
-        for (number, name) in alias["hostnames"].indexed() {
-            causes.name(format_args!("{at}.hostnames[{number}]"), name.text());
+        causes.address(format_args!("{at}.ip"), alias.ip());
+        for (number, name) in alias.hostnames().iter().enumerate() {
+            causes.name(format_args!("{at}.hostnames[{number}]"), name);
         }
     }
-    dns(path, spec, causes);
+
+    name_servers(path, spec, causes);
+    search_domains(path, spec.dns_config(), causes);
+    for (number, option) in spec.dns_config().options().iter().enumerate() {
+        let at = format_args!("{path}.dnsConfig.options[{number}]");
+        causes.required(at, option.json(), &[PodDNSConfigOption::NAME.name]);
+    }
 }
 
 /// Checks `hostnameOverride`.
-pub(super) fn hostname_override(path: &str, spec: &Value, causes: &mut Causes) {
-    let Some(name) = spec["hostnameOverride"].as_str().filter(|name| !name.is_empty()) else {
+pub(super) fn hostname_override(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
+    let Some(name) = spec.hostname_override().filter(|name| !name.is_empty()) else {
         return;
     };
     let at = format_args!("{path}.hostnameOverride");
-    for other in ["setHostnameAsFQDN", "hostNetwork"] {
-        if spec[other] == true {
+
+    for (other, is_true) in [
+        (
+            PodSpec::SET_HOSTNAME_AS_FQDN.name,
+            spec.set_hostname_as_fqdn() == Some(true),
+        ),
+        (PodSpec::HOST_NETWORK.name, spec.host_network()),
+    ] {
+        if is_true {
             causes.add(at, format!("Forbidden: may not be specified when {other} is true"));
         }
     }
+
     if name.len() > MAX_HOSTNAME {
         causes.add(at, format!("Too long: may not be more than {MAX_HOSTNAME} bytes"));
     }
     causes.name(at, name);
 }
 
-fn dns(path: &str, spec: &Value, causes: &mut Causes) {
-    let config = &spec["dnsConfig"];
-    let at = |field: &str| format!("{path}.dnsConfig.{field}");
-    let servers = config["nameservers"].items().len();
-    if spec["dnsPolicy"] == "None" && servers == 0 {
-        let message = "required where dnsPolicy is None: at least one address";
-        causes.add(at("nameservers"), message);
+fn name_servers(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
+    let at = format_args!("{path}.dnsConfig.nameservers");
+    let servers = spec.dns_config().nameservers();
+
+    if spec.dns_policy() == PodSpec::DNS_POLICY_NONE && servers.is_empty() {
+        causes.add(at, "required where dnsPolicy is None: at least one address");
     }
-    if servers > MAX_NAME_SERVERS {
-        let message = format!("{servers} are too many: {MAX_NAME_SERVERS} at most");
-        causes.add(at("nameservers"), message);
+    if servers.len() > MAX_NAME_SERVERS {
+        let message = format!("{} are too many: {MAX_NAME_SERVERS} at most", servers.len());
+        causes.add(at, message);
     }
-    for (number, server) in config["nameservers"].indexed() {
-        causes.address(at(&format!("nameservers[{number}]")), server.text());
+
+    for (number, server) in servers.iter().enumerate() {
+        causes.address(format_args!("{at}[{number}]"), server);
     }
-    let searches: Vec<&str> = config["searches"].strings().collect();
+}
+
+fn search_domains(path: &str, config: PodDNSConfig<'_>, causes: &mut Causes) {
+    let at = format_args!("{path}.dnsConfig.searches");
+    let searches: Vec<&str> = config.searches().json().strings().collect();
+
     if searches.len() > MAX_SEARCH_DOMAINS {
         let message = format!("{} are too many: {MAX_SEARCH_DOMAINS} at most", searches.len());
-        causes.add(at("searches"), message);
+        causes.add(at, message);
     }
+
     let length = searches.join(" ").len();
     if length > MAX_SEARCH_BYTES {
         let message =
             format!("{length} characters with the spaces between them are too many: {MAX_SEARCH_BYTES} at most");
-        causes.add(at("searches"), message);
+        causes.add(at, message);
     }
+
     for (number, search) in searches.iter().enumerate().filter(|(_, search)| !is_search(search)) {
-        causes.add(at(&format!("searches[{number}]")), bad_name(search));
-    }
-    for (number, option) in config["options"].indexed() {
-        causes.required(at(&format!("options[{number}]")), option, &["name"]);
+        causes.add(format_args!("{at}[{number}]"), bad_name(search));
     }
 }
 

@@ -1,49 +1,67 @@
 //! The fields of a pod that an update may not change.
+use super::{
+    lists::{DECLARED, items_mut},
+    scheduling::PRIORITY_FIELDS,
+};
 use crate::{Causes, Document, FieldValue};
+use sampan_api::views::{Container, NodeAffinity, NodeSelectorTerm, Pod, PodSpec, Toleration};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
+
+/// The fields that may change in some way, and have rules of their own.
+const CHANGING_FIELDS: [&str; 4] = [
+    PodSpec::ACTIVE_DEADLINE_SECONDS.name,
+    PodSpec::EPHEMERAL_CONTAINERS.name,
+    PodSpec::SCHEDULING_GATES.name,
+    PodSpec::TOLERATIONS.name,
+];
 
 /// Checks an update of a pod. Its spec is fixed from its creation on, since policies and webhooks that see only that creation
 /// rely on it. Only images, the deadline, further tolerations and, behind a scheduling gate, the choice of nodes may change.
 pub fn check(stored: &Document, next: &Document, causes: &mut Causes) {
-    let (stored, next) = (&stored["spec"], &next["spec"]);
-    if stored["nodeName"] != next["nodeName"] {
+    let stored = stored.get(Pod::SPEC);
+    let next = next.get(Pod::SPEC);
+    let is_changed = |field: &str| stored.json()[field] != next.json()[field];
+
+    if is_changed(PodSpec::NODE_NAME.name) {
         return causes.immutable("spec.nodeName", ": it is only set by a binding");
     }
-    for field in ["priority", "priorityClassName", "preemptionPolicy"] {
-        if stored[field] != next[field] {
-            causes.immutable(
-                format_args!("spec.{field}"),
-                ": it is set from the PriorityClass when the pod is created",
-            );
-        }
+
+    for field in PRIORITY_FIELDS.into_iter().filter(|field| is_changed(field)) {
+        let why = ": it is set from the PriorityClass when the pod is created";
+        causes.immutable(format_args!("spec.{field}"), why);
     }
-    if stored["runtimeClassName"] != next["runtimeClassName"] {
+
+    if is_changed(PodSpec::RUNTIME_CLASS_NAME.name) {
         return causes.immutable("spec.runtimeClassName", ": delete the pod and create it again");
     }
-    if stored["runtimeClassName"].is_string() && stored["overhead"] != next["overhead"] {
-        return causes.immutable(
-            "spec.overhead",
-            ": it is set from the RuntimeClass when the pod is created",
-        );
+    if stored.runtime_class_name().is_some() && is_changed(PodSpec::OVERHEAD.name) {
+        let why = ": it is set from the RuntimeClass when the pod is created";
+        return causes.immutable("spec.overhead", why);
     }
-    let were = stored["schedulingGates"].items();
-    if next["schedulingGates"].items().iter().any(|gate| !were.contains(gate)) {
+
+    let gates = stored.scheduling_gates().as_slice();
+    if next.scheduling_gates().iter().any(|gate| !gates.contains(gate.json())) {
         causes.immutable("spec.schedulingGates", ": only deletion is allowed");
     }
 
-    let deadline = |spec: &Value| spec["activeDeadlineSeconds"].as_i64().unwrap_or(i64::MAX);
+    let deadline = |spec: PodSpec<'_>| spec.active_deadline_seconds().unwrap_or(i64::MAX);
     let is_later = deadline(next) > deadline(stored);
     causes.add_if(is_later, "spec.activeDeadlineSeconds", "can only become less");
 
     check_tolerations(stored, next, causes);
+    check_other_fields(stored, next, causes);
+}
 
-    let may_narrow = if were.is_empty() {
+fn check_other_fields(stored: PodSpec<'_>, next: PodSpec<'_>, causes: &mut Causes) {
+    let may_narrow = if stored.scheduling_gates().is_empty() {
         Vec::new()
     } else {
         narrowed_fields(stored, next)
     };
-    let (stored, next) = (comparable(stored), comparable(next));
+
+    let stored = comparable(stored);
+    let next = comparable(next);
     let names = stored.keys().chain(next.keys()).collect::<BTreeSet<_>>();
     for name in names.into_iter().filter(|name| !may_narrow.contains(&name.as_str())) {
         if stored.get(name).unwrap_or(&Value::Null) != next.get(name).unwrap_or(&Value::Null) {
@@ -57,42 +75,54 @@ pub fn check(stored: &Document, next: &Document, causes: &mut Causes) {
 }
 
 /// Returns the fields that choose nodes, and in which `next` allows no node that `stored` excludes.
-fn narrowed_fields(stored: &Value, next: &Value) -> Vec<&'static str> {
-    let mut selected = stored["nodeSelector"].entries();
-    let keeps_selector = selected.all(|(key, value)| next["nodeSelector"][key] == *value);
+fn narrowed_fields(stored: PodSpec<'_>, next: PodSpec<'_>) -> Vec<&'static str> {
+    let mut selected = stored.node_selector().json().entries();
+    let keeps_selector = selected.all(|(key, value)| next.node_selector().json()[key] == *value);
 
-    let (had, has) = (&stored["affinity"], &next["affinity"]);
-    let of_pods = ["podAffinity", "podAntiAffinity"];
-    let keeps_affinity = is_narrower(had, has) && of_pods.iter().all(|name| had[name] == has[name]);
+    let had = stored.affinity();
+    let has = next.affinity();
+    let keeps_affinity = is_narrower(had.node_affinity(), has.node_affinity())
+        && had.pod_affinity() == has.pod_affinity()
+        && had.pod_anti_affinity() == has.pod_anti_affinity();
 
     let fields = [
-        keeps_selector.then_some("nodeSelector"),
-        keeps_affinity.then_some("affinity"),
+        keeps_selector.then_some(PodSpec::NODE_SELECTOR.name),
+        keeps_affinity.then_some(PodSpec::AFFINITY.name),
     ];
     fields.into_iter().flatten().collect()
 }
 
 /// Returns true if the terms of a required node affinity only get further requirements.
-fn is_narrower(stored: &Value, next: &Value) -> bool {
-    let [had, has] = [stored, next].map(|affinity| {
-        affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"].items()
-    });
-    let is_kept = |(old, new): (&Value, &Value)| {
-        let keeps = |list: &&str| new[list].items().starts_with(old[list].items());
-        let has_any = |term: &Value| term.entries().next().is_some();
-        ["matchExpressions", "matchFields"].iter().all(keeps) && has_any(old) == has_any(new)
-    };
-    had.is_empty() || (had.len() == has.len() && had.iter().zip(has).all(is_kept))
+fn is_narrower(stored: NodeAffinity<'_>, next: NodeAffinity<'_>) -> bool {
+    let had = stored
+        .required_during_scheduling_ignored_during_execution()
+        .node_selector_terms();
+    let has = next
+        .required_during_scheduling_ignored_during_execution()
+        .node_selector_terms();
+    had.is_empty() || (had.len() == has.len() && had.iter().zip(has).all(|(old, new)| extends(new, old)))
 }
 
-fn check_tolerations(stored: &Value, next: &Value, causes: &mut Causes) {
-    let tolerations = |spec: &Value| {
-        let mut list = spec["tolerations"].items().to_vec();
+fn extends(new: NodeSelectorTerm<'_>, old: NodeSelectorTerm<'_>) -> bool {
+    let keeps_expressions = new
+        .match_expressions()
+        .as_slice()
+        .starts_with(old.match_expressions().as_slice());
+    let keeps_fields = new.match_fields().as_slice().starts_with(old.match_fields().as_slice());
+    let has_any = |term: NodeSelectorTerm<'_>| term.json().entries().next().is_some();
+
+    keeps_expressions && keeps_fields && has_any(old) == has_any(new)
+}
+
+fn check_tolerations(stored: PodSpec<'_>, next: PodSpec<'_>, causes: &mut Causes) {
+    let tolerations = |spec: PodSpec<'_>| {
+        let mut list = spec.tolerations().as_slice().to_vec();
         for toleration in list.iter_mut().filter_map(Value::as_object_mut) {
-            toleration.retain(|name, value| name != "tolerationSeconds" && *value != "");
+            toleration.retain(|name, value| name != Toleration::TOLERATION_SECONDS.name && *value != "");
         }
         list
     };
+
     let now = tolerations(next);
     if tolerations(stored).iter().any(|toleration| !now.contains(toleration)) {
         causes.immutable(
@@ -103,20 +133,19 @@ fn check_tolerations(stored: &Value, next: &Value, causes: &mut Causes) {
 }
 
 /// Returns the spec without the fields that may change.
-fn comparable(spec: &Value) -> Map<String, Value> {
-    let mut spec = spec.as_object().cloned().unwrap_or_default();
-    spec.remove("tolerations");
-    spec.remove("ephemeralContainers");
-    spec.remove("activeDeadlineSeconds");
-    for name in ["priority", "priorityClassName", "preemptionPolicy", "schedulingGates"] {
-        spec.remove(name);
-    }
-    for list in ["containers", "initContainers"] {
-        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            if let Some(container) = container.as_object_mut() {
-                container.remove("image");
-            }
+fn comparable(spec: PodSpec<'_>) -> Map<String, Value> {
+    let mut spec = spec.json().clone();
+    for list in DECLARED {
+        for container in items_mut(&mut spec, list).iter_mut().filter_map(Value::as_object_mut) {
+            container.remove(Container::IMAGE.name);
         }
     }
-    spec
+
+    let Value::Object(mut fields) = spec else {
+        return Map::new();
+    };
+    for name in CHANGING_FIELDS.into_iter().chain(PRIORITY_FIELDS) {
+        fields.remove(name);
+    }
+    fields
 }

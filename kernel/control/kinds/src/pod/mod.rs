@@ -10,6 +10,8 @@ pub mod explicit;
 mod hosts;
 mod immutable;
 mod label_keys;
+pub(crate) mod lists;
+mod placement_rules;
 pub(crate) mod resize;
 mod resources;
 pub(crate) mod rules;
@@ -20,6 +22,7 @@ mod service_account;
 mod sysctls;
 mod users;
 pub(crate) mod validation;
+mod volume_rules;
 pub(crate) mod volumes;
 pub(crate) mod wasm;
 
@@ -28,22 +31,23 @@ pub use resize::resized;
 pub use runtime_class::missing_class_warning;
 pub use service_account::{automounts, require_account};
 
-use crate::{Causes, Document, FieldValue, Request, Strategy};
+use crate::{Causes, Document, Request, Strategy};
 use sampan_api::{
     ApiError, Key, Object, Reason, Selection,
     plan::POLICY_ANNOTATION,
     pod_model::{conditions, qos::QosClass},
     runtime_class::HANDLER_ANNOTATION,
+    views::{Pod, PodSpec, PodStatus, PodTemplateSpec},
 };
 use sampan_state::{Snapshot, would_admit};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub(crate) const RESTART_POLICIES: &[&str] = &["Always", "OnFailure", "Never"];
 
 pub(crate) const POD: Strategy = Strategy {
     kinds: &["Pod"],
     is_labelled_by_template: true,
-    validate: |pod, causes| validation::spec("spec", &pod["spec"], RESTART_POLICIES, causes),
+    validate: |pod, causes| validation::spec("spec", pod.get(Pod::SPEC), RESTART_POLICIES, causes),
     validate_manifest,
     validate_client,
     type_rules: rules::BY_TYPE,
@@ -77,20 +81,20 @@ pub(crate) fn template_path(kind: &str) -> Option<&'static str> {
 pub fn spec_in(object: &Document) -> Option<&Value> {
     match object.kind.as_str() {
         _ if object.is_custom() => None,
-        "Pod" => Some(&object["spec"]),
-        kind => Some(&object.at(template_path(kind)?)["spec"]),
+        "Pod" => Some(object.get(Pod::SPEC).json()),
+        kind => Some(PodTemplateSpec::new(object.at(template_path(kind)?)).spec().json()),
     }
 }
 
 fn validate_manifest(pod: &Document, causes: &mut Causes) {
-    spec_of_manifest("spec", &pod["spec"], false, causes);
+    spec_of_manifest("spec", pod.get(Pod::SPEC), false, causes);
     causes.own_labels(&pod.metadata);
-    scheduling::gates(&pod["spec"], causes);
+    scheduling::gates(pod.get(Pod::SPEC), causes);
     wasm::validate_pod(pod, causes);
 }
 
 /// Checks the rules of a pod's spec that do not apply to the objects of plans; `path` is its position in the object.
-pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, causes: &mut Causes) {
+pub(crate) fn spec_of_manifest(path: &str, spec: PodSpec<'_>, is_template: bool, causes: &mut Causes) {
     volumes::volumes(path, spec, causes);
     volumes::claims(path, spec, causes);
     containers::containers(path, spec, causes);
@@ -99,29 +103,27 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     seccomp::validate(path, spec, causes);
     hosts::hostname_override(path, spec, causes);
     sysctls::sysctls(path, spec, causes);
-    scheduling::tolerations(path, spec, causes);
-    causes.optional_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
+    scheduling::tolerations(path, spec.tolerations(), causes);
+
+    if let Some(class) = spec.runtime_class_name().filter(|class| !class.is_empty()) {
+        causes.name(format_args!("{path}.runtimeClassName"), class);
+    }
 }
 
 fn validate_client(_: Option<&Document>, pod: &Document, causes: &mut Causes) {
-    let spec = &pod["spec"];
-    rules::annotations(
-        "metadata",
-        pod.metadata.annotations.iter().map(|(key, text)| (&**key, &**text)),
-        spec,
-        causes,
-    );
-    let lacks_class = spec["overhead"].entries().next().is_some() && spec["runtimeClassName"].is_null();
-    causes.add_if(
-        lacks_class,
-        "spec.overhead",
-        "comes from the RuntimeClass, and the pod has none",
-    );
+    let spec = pod.get(Pod::SPEC);
+    let annotations = pod.metadata.annotations.iter().map(|(key, text)| (&**key, &**text));
+    rules::annotations("metadata", annotations, spec, causes);
+
+    if !spec.overhead().is_empty() && !spec.has(PodSpec::RUNTIME_CLASS_NAME) {
+        causes.add("spec.overhead", "comes from the RuntimeClass, and the pod has none");
+    }
+
     // A template may have such an image.
-    for list in ["containers", "initContainers"] {
-        for (at, container) in spec[list].indexed() {
-            let (field, image) = (format_args!("spec.{list}[{at}].image"), container["image"].text());
-            causes.add_if(image.trim() != image, field, "must not begin or end with a space");
+    for (place, container) in lists::declared_containers(spec) {
+        let image = container.image();
+        if image.trim() != image {
+            causes.add(format_args!("spec.{place}.image"), "must not begin or end with a space");
         }
     }
 }
@@ -142,6 +144,7 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
         drop_shown_policy(stored, pod);
         return service_account::admit_update(key, stored, pod, state);
     }
+
     service_account::admit(key, pod, state)?;
     runtime_class::admit(key, pod, state)?;
     dormant::admit(request, pod)?;
@@ -154,7 +157,7 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
 fn drop_shown_policy(stored: &Document, pod: &mut Document) {
     let annotations = &mut pod.metadata.annotations;
     let given = annotations.get(POLICY_ANNOTATION);
-    if given.is_some_and(|given| conditions::scheduled_by(&stored["status"]) == Some(given.as_str())) {
+    if given.is_some_and(|given| conditions::scheduled_by(stored.get(Pod::STATUS).json()) == Some(given.as_str())) {
         match stored.metadata.annotations.get(POLICY_ANNOTATION) {
             Some(before) => annotations.insert(POLICY_ANNOTATION.to_owned(), before.clone()),
             None => annotations.remove(POLICY_ANNOTATION),
@@ -189,13 +192,17 @@ fn initialize_status(key: &Key, pod: &mut Document, state: &Snapshot, now_ms: u6
             .ok()
             .map(|()| Document::from(pod))
     });
-    let class = QosClass::of_json(&with_defaults.as_ref().unwrap_or(pod)["spec"]).as_str();
-    pod.set("status", json!({"phase": "Pending", "qosClass": class}));
+
+    let spec = with_defaults.as_ref().unwrap_or(pod).get(Pod::SPEC);
+    let class = QosClass::of_json(spec.json()).as_str();
+    let status = PodStatus::builder().phase("Pending").qos_class(class);
+    pod.set(Pod::STATUS.name, status.build());
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn the_spec_of_pods_is_found_in_built_in_kinds_only() {

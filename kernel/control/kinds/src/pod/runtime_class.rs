@@ -3,6 +3,7 @@ use crate::{Document, FieldValue};
 use sampan_api::{
     ApiError, Key, quantity,
     runtime_class::{HANDLER_ANNOTATION, RESOURCE},
+    views::{Map, Pod, PodSpec, RuntimeClass, Scheduling},
 };
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -14,20 +15,25 @@ use std::collections::BTreeMap;
 /// `Forbidden`, in Kubernetes' words, if the class is missing or the pod contradicts it.
 pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
     // The spec of most pods is not parsed.
-    if !pod.may_mention("spec", "runtimeClassName") {
+    if !pod.may_mention(Pod::SPEC.name, PodSpec::RUNTIME_CLASS_NAME.name) {
         return Ok(());
     }
-    let Some(name) = pod["spec"]["runtimeClassName"].as_str().filter(|name| !name.is_empty()) else {
+    let given = pod.get(Pod::SPEC);
+    let Some(name) = given.runtime_class_name().filter(|name| !name.is_empty()) else {
         return Ok(());
     };
+
     let forbidden = |why: &str| super::forbidden(key, pod, why);
     let class = state.get(&Key::new(RESOURCE, "", name));
     let class = class.ok_or_else(|| forbidden(&format!("pod rejected: RuntimeClass \"{name}\" not found")))?;
-    let (class, mut spec) = (Document::from(&*class), pod["spec"].clone());
-    set_overhead(&mut spec, &class["overhead"]["podFixed"], forbidden)?;
-    add_scheduling(&mut spec, &class["scheduling"], forbidden)?;
-    pod.set("spec", spec);
-    let handler = class["handler"].text().to_owned();
+    let class = Document::from(&*class);
+
+    let mut spec = given.json().clone();
+    set_overhead(&mut spec, class.get(RuntimeClass::OVERHEAD).pod_fixed(), forbidden)?;
+    add_scheduling(&mut spec, class.get(RuntimeClass::SCHEDULING), forbidden)?;
+    pod.set(Pod::SPEC.name, spec);
+
+    let handler = class.get(RuntimeClass::HANDLER).to_owned();
     pod.metadata.annotations.insert(HANDLER_ANNOTATION.to_owned(), handler);
     Ok(())
 }
@@ -37,34 +43,44 @@ pub fn missing_class_warning(object: &Document, state: &Snapshot) -> Option<Stri
     if object.kind == "Pod" {
         return None;
     }
-    let name = super::spec_in(object)?["runtimeClassName"].text();
+
+    let name = PodSpec::new(super::spec_in(object)?).runtime_class_name()?;
     let is_missing = !name.is_empty() && state.get(&Key::new(RESOURCE, "", name)).is_none();
     is_missing.then(|| {
         format!("the RuntimeClass \"{name}\" does not exist, so no pod can be created: see `sampan get runtimeclasses`")
     })
 }
 
-fn set_overhead(spec: &mut Value, fixed: &Value, forbidden: impl Fn(&str) -> ApiError) -> Result<(), ApiError> {
-    let amounts = |map: &Value| {
-        let entries = map.entries();
-        let amount = |value: &Value| value.as_str().and_then(|text| quantity::millis(text).ok());
-        BTreeMap::from_iter(entries.map(|(name, value)| (name.clone(), amount(value))))
-    };
-    let (given, wanted) = (amounts(&spec["overhead"]), amounts(fixed));
-    if !given.is_empty() && given != wanted {
-        return Err(forbidden(
-            "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead",
-        ));
+fn set_overhead<'a>(
+    spec: &mut Value,
+    fixed: Map<'a, &'a Value>,
+    forbidden: impl Fn(&str) -> ApiError,
+) -> Result<(), ApiError> {
+    let given = amounts(PodSpec::new(spec).overhead());
+    if !given.is_empty() && given != amounts(fixed) {
+        let why = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
+        return Err(forbidden(why));
     }
-    if !wanted.is_empty() {
-        spec["overhead"] = fixed.clone();
+
+    if !fixed.is_empty() {
+        spec[PodSpec::OVERHEAD] = fixed.json().clone();
     }
     Ok(())
 }
 
-fn add_scheduling(spec: &mut Value, scheduling: &Value, forbidden: impl Fn(&str) -> ApiError) -> Result<(), ApiError> {
-    for (label, value) in scheduling["nodeSelector"].entries() {
-        let own = &mut spec["nodeSelector"][label];
+/// Returns the quantities in thousandths, so that their spelling does not count.
+fn amounts<'a>(quantities: Map<'a, &'a Value>) -> BTreeMap<&'a str, Option<i64>> {
+    let millis = |value: &Value| quantity::millis(value.as_str()?).ok();
+    quantities.iter().map(|(name, value)| (name, millis(value))).collect()
+}
+
+fn add_scheduling(
+    spec: &mut Value,
+    scheduling: Scheduling<'_>,
+    forbidden: impl Fn(&str) -> ApiError,
+) -> Result<(), ApiError> {
+    for (label, value) in scheduling.node_selector().json().entries() {
+        let own = &mut spec[PodSpec::NODE_SELECTOR][label];
         if !own.is_null() && *own != *value {
             return Err(forbidden(&format!(
                 "conflict: runtimeClass.scheduling.nodeSelector[{label}] = {value}; pod.spec.nodeSelector[{label}] = {own}"
@@ -72,8 +88,9 @@ fn add_scheduling(spec: &mut Value, scheduling: &Value, forbidden: impl Fn(&str)
         }
         *own = value.clone();
     }
-    for toleration in scheduling["tolerations"].items() {
-        match &mut spec["tolerations"] {
+
+    for toleration in scheduling.tolerations().as_slice() {
+        match &mut spec[PodSpec::TOLERATIONS] {
             Value::Array(own) if own.contains(toleration) => {}
             Value::Array(own) => own.push(toleration.clone()),
             none => *none = Value::Array(vec![toleration.clone()]),

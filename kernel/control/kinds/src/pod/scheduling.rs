@@ -1,57 +1,64 @@
 //! Scheduling gates, tolerations and the priority of pods.
-use crate::{Causes, Document, FieldValue};
-use serde_json::Value;
+use crate::{Causes, Document};
+use sampan_api::views::{List, Pod, PodSpec, Toleration};
+
+/// The fields that a pod gets from its PriorityClass, and the name of that.
+pub(super) const PRIORITY_FIELDS: [&str; 3] = [
+    PodSpec::PRIORITY.name,
+    PodSpec::PRIORITY_CLASS_NAME.name,
+    PodSpec::PREEMPTION_POLICY.name,
+];
 
 /// Checks that a pod with scheduling gates has no node.
-pub fn gates(spec: &Value, causes: &mut Causes) {
-    let gates = spec["schedulingGates"].items();
-    let has_node = !spec["nodeName"].text().is_empty();
-    if !gates.is_empty() && has_node {
-        causes.add(
-            "spec.nodeName",
-            "cannot be set until all schedulingGates have been cleared",
-        );
+pub fn gates(spec: PodSpec<'_>, causes: &mut Causes) {
+    let gates = spec.scheduling_gates();
+    if !gates.is_empty() && !spec.node_name().is_empty() {
+        let message = "cannot be set until all schedulingGates have been cleared";
+        causes.add("spec.nodeName", message);
     }
+
     for (at, gate) in gates.iter().enumerate() {
-        let message = match gate["name"].text() {
+        let message = match gate.name() {
             "" => "required".to_owned(),
-            name if gates[..at].contains(gate) => format!("\"{name}\" is a duplicate"),
+            name if gates.as_slice()[..at].contains(gate.json()) => format!("\"{name}\" is a duplicate"),
             _ => continue,
         };
         causes.add(format!("spec.schedulingGates[{at}].name"), message);
     }
 }
 
-/// Checks the tolerations of a pod; `path` is the position of its spec in the object. An empty effect stands for all.
-pub fn tolerations(path: &str, spec: &Value, causes: &mut Causes) {
-    for (at, toleration) in spec["tolerations"].indexed() {
+/// Checks a list of tolerations; `path` is the position of its parent in the object. An empty effect stands for all.
+pub fn tolerations<'a>(path: &str, tolerations: List<'a, Toleration<'a>>, causes: &mut Causes) {
+    for (at, toleration) in tolerations.iter().enumerate() {
         let at = format_args!("{path}.tolerations[{at}]");
-        let text = |name: &str| toleration[name].text();
-        let mut add = |name: &str, message: &str| causes.add(format_args!("{at}.{name}"), message);
-        let exists = text("operator") == "Exists";
-        if !exists && text("key").is_empty() {
-            add(
-                "operator",
-                "must be Exists when `key` is empty, which matches all keys and values",
-            );
+
+        let exists = toleration.operator() == "Exists";
+        if !exists && toleration.key().is_empty() {
+            let message = "must be Exists when `key` is empty, which matches all keys and values";
+            causes.add(format_args!("{at}.operator"), message);
         }
-        if exists && !text("value").is_empty() {
-            add("operator", "value must be empty when `operator` is 'Exists'");
+        if exists && !toleration.value().is_empty() {
+            let message = "value must be empty when `operator` is 'Exists'";
+            causes.add(format_args!("{at}.operator"), message);
         }
-        if !toleration["tolerationSeconds"].is_null() && text("effect") != "NoExecute" {
-            add("effect", "must be 'NoExecute' when `tolerationSeconds` is set");
+
+        if toleration.has(Toleration::TOLERATION_SECONDS) && toleration.effect() != Toleration::EFFECT_NO_EXECUTE {
+            let message = "must be 'NoExecute' when `tolerationSeconds` is set";
+            causes.add(format_args!("{at}.effect"), message);
         }
     }
 }
 
 /// Keeps the priority of a pod when a manifest without priority replaces it.
 pub fn keep_priority(stored: &Document, next: &mut Document) {
-    if stored.has_same(next, "spec") {
+    if stored.has_same(next, Pod::SPEC.name) {
         return;
     }
-    for field in ["priority", "priorityClassName", "preemptionPolicy"] {
-        if next["spec"].is_object() && next["spec"][field].is_null() {
-            next.set_in_spec(field, stored["spec"][field].clone());
+
+    for field in PRIORITY_FIELDS {
+        let given = next.get(Pod::SPEC).json();
+        if given.is_object() && given[field].is_null() {
+            next.set_in_spec(field, stored.get(Pod::SPEC).json()[field].clone());
         }
     }
 }
@@ -60,7 +67,7 @@ pub fn keep_priority(stored: &Document, next: &mut Document) {
 mod tests {
     use super::*;
     use crate::testing::wrong_fields;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn a_manifest_without_priority_changes_none() {

@@ -1,29 +1,24 @@
 //! Rules of the seccomp profiles of a pod and its containers.
-use crate::{Causes, FieldValue};
-use serde_json::Value;
+use super::lists::all_containers;
+use crate::Causes;
+use sampan_api::views::{PodSpec, SeccompProfile};
+use std::fmt::Display;
 
-/// Returns the profiles of a pod's spec, each with the position of its owner in the spec.
-fn profiles(spec: &Value) -> Vec<(String, &Value)> {
-    fn of(owner: &Value) -> Option<&Value> {
-        owner["securityContext"].get("seccompProfile")
+pub(super) fn validate(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
+    profile(path, spec.security_context().seccomp_profile(), causes);
+    for (place, container) in all_containers(spec) {
+        let own = container.security_context().seccomp_profile();
+        profile(format_args!("{path}.{place}"), own, causes);
     }
-    let mut found = Vec::from_iter(of(spec).map(|profile| (String::new(), profile)));
-    for list in ["containers", "initContainers", "ephemeralContainers"] {
-        for (at, container) in spec[list].indexed() {
-            found.extend(of(container).map(|profile| (format!(".{list}[{at}]"), profile)));
-        }
-    }
-    found
 }
 
-pub(super) fn validate(path: &str, spec: &Value, causes: &mut Causes) {
-    for (owner, profile) in profiles(spec) {
-        let field = format!("{path}{owner}.securityContext.seccompProfile.localhostProfile");
-        let file = profile["localhostProfile"].text();
-        if file.is_empty() == (profile["type"] == "Localhost") {
-            causes.add(field, "must be set if the type is Localhost, and only then");
-        } else if file.starts_with('/') || file.split('/').any(|part| part == "..") {
-            causes.add(field, "must be a relative path without '..'");
-        }
+/// Checks a profile, which may be absent; `owner` is the position of its pod's spec or its container.
+fn profile(owner: impl Display, profile: SeccompProfile<'_>, causes: &mut Causes) {
+    let field = format_args!("{owner}.securityContext.seccompProfile.localhostProfile");
+    let file = profile.localhost_profile().unwrap_or_default();
+    if file.is_empty() == (profile.type_() == "Localhost") {
+        causes.add(field, "must be set if the type is Localhost, and only then");
+    } else if file.starts_with('/') || file.split('/').any(|part| part == "..") {
+        causes.add(field, "must be a relative path without '..'");
     }
 }

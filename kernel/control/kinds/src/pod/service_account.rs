@@ -2,21 +2,25 @@
 //!
 //! Only a pod that names an account, or asks for the token, gets the volume in its spec. Nodes give the same volume to the
 //! other pods, whose specs thus stay small.
-use super::forbidden;
+use super::{
+    forbidden,
+    lists::{is_named, items_mut, push},
+};
 use crate::{Document, FieldValue};
 use sampan_api::{
     ApiError, Key, Object,
     pod_model::references,
     service_account::{self, DEFAULT_ACCOUNT, MOUNT_PATH, VOLUME_PREFIX},
+    views::{Container, Pod, PodSpec, ServiceAccount},
 };
 use sampan_state::Snapshot;
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 use std::{cell::RefCell, sync::Arc};
 
-const PULL_SECRETS: &str = "imagePullSecrets";
+const SPEC: &str = Pod::SPEC.name;
 const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
-const AUTOMOUNT: &str = "automountServiceAccountToken";
+const AUTOMOUNT: &str = PodSpec::AUTOMOUNT_SERVICE_ACCOUNT_TOKEN.name;
 
 thread_local! {
     /// The last spec that got the volume, before and after. The pods of a template come in thousands.
@@ -33,31 +37,19 @@ struct AccountFields {
 
 /// Completes a new pod. Its node may then read the Secrets for pulling images, and request its token.
 pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiError> {
-    // The spec of most pods is not parsed.
-    let given: AccountFields = if pod.may_mention("spec", "serviceAccountName") || pod.may_mention("spec", AUTOMOUNT) {
-        pod.parts("spec")
-    } else {
-        AccountFields::default()
-    };
+    let given = account_fields(pod);
     let name = given.service_account_name.as_deref().filter(|name| !name.is_empty());
     let account = account_of(key, name.unwrap_or_default(), state);
-    if let Some(account) = account.as_ref().filter(|account| restricts_secrets(account)) {
-        check_secrets(&pod["spec"], account).map_err(|why| forbidden(key, pod, &why))?;
+
+    if let Some(account) = &account {
+        if restricts_secrets(account) {
+            check_secrets(pod.get(Pod::SPEC), account).map_err(|why| forbidden(key, pod, &why))?;
+        }
+        add_pull_secrets(pod, account);
     }
-    let of_account = |field: &str| {
-        account
-            .as_ref()
-            .map_or(Value::Null, |account| account.field_value(field))
-    };
-    let has_items = |list: &Value| !list.items().is_empty();
-    if let Some(secrets) = Some(of_account(PULL_SECRETS)).filter(has_items) {
-        change_spec(pod, |spec| {
-            if !has_items(&spec[PULL_SECRETS]) {
-                spec[PULL_SECRETS] = secrets;
-            }
-        });
-    }
-    match (given.automount_service_account_token, of_account(AUTOMOUNT).as_bool()) {
+
+    let of_account = account.as_deref().and_then(account_automounts);
+    match (given.automount_service_account_token, of_account) {
         (Some(false), _) => {}
         // Nodes do not read accounts.
         (None, Some(false)) => change_spec(pod, |spec| spec[AUTOMOUNT] = false.into()),
@@ -67,17 +59,46 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiE
     Ok(())
 }
 
+/// The spec of most pods is not parsed.
+fn account_fields(pod: &Document) -> AccountFields {
+    if pod.may_mention(SPEC, PodSpec::SERVICE_ACCOUNT_NAME.name) || pod.may_mention(SPEC, AUTOMOUNT) {
+        pod.parts(SPEC)
+    } else {
+        AccountFields::default()
+    }
+}
+
+/// Gives a pod without Secrets for pulling images those of its account.
+fn add_pull_secrets(pod: &mut Document, account: &Object) {
+    let secrets = account.field_value(ServiceAccount::IMAGE_PULL_SECRETS.name);
+    if secrets.items().is_empty() {
+        return;
+    }
+
+    change_spec(pod, |spec| {
+        if PodSpec::new(spec).image_pull_secrets().is_empty() {
+            spec[PodSpec::IMAGE_PULL_SECRETS] = secrets;
+        }
+    });
+}
+
 /// Checks the Secrets of the ephemeral containers that an update adds.
 pub fn admit_update(key: &Key, stored: &Document, pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    const LIST: &str = "ephemeralContainers";
-    if !pod.may_mention("spec", LIST) || pod["spec"][LIST] == stored["spec"][LIST] {
+    if !pod.may_mention(SPEC, PodSpec::EPHEMERAL_CONTAINERS.name) {
         return Ok(());
     }
-    let account = account_of(key, pod["spec"]["serviceAccountName"].text(), state);
+    let spec = pod.get(Pod::SPEC);
+    if spec.ephemeral_containers() == stored.get(Pod::SPEC).ephemeral_containers() {
+        return Ok(());
+    }
+
+    let account = account_of(key, spec.service_account_name(), state);
     let Some(account) = account.filter(|account| restricts_secrets(account)) else {
         return Ok(());
     };
-    check_secrets(&json!({LIST: pod["spec"][LIST]}), &account).map_err(|why| forbidden(key, pod, &why))
+
+    let only_ephemeral = json!({PodSpec::EPHEMERAL_CONTAINERS: spec.ephemeral_containers().json()});
+    check_secrets(PodSpec::new(&only_ephemeral), &account).map_err(|why| forbidden(key, pod, &why))
 }
 
 /// Returns the account that a pod names, or else the default one.
@@ -92,17 +113,17 @@ fn restricts_secrets(account: &Object) -> bool {
 }
 
 /// Returns a message if a spec uses a Secret that an account does not list.
-fn check_secrets(spec: &Value, account: &Object) -> Result<(), String> {
-    let pulls = spec[PULL_SECRETS].items().iter().map(|secret| secret["name"].text());
+fn check_secrets(spec: PodSpec<'_>, account: &Object) -> Result<(), String> {
+    let mounted = Vec::from_iter(references::secrets(spec.json()));
+    let pulled = Vec::from_iter(spec.image_pull_secrets().iter().map(|secret| secret.name()));
+
     for (field, used) in [
-        ("secrets", Vec::from_iter(references::secrets(spec))),
-        (PULL_SECRETS, pulls.collect()),
+        (ServiceAccount::SECRETS.name, mounted),
+        (ServiceAccount::IMAGE_PULL_SECRETS.name, pulled),
     ] {
         let listed = account.field_value(field);
-        if let Some(name) = used
-            .iter()
-            .find(|name| !listed.items().iter().any(|one| one["name"] == **name))
-        {
+        let is_listed = |name: &str| listed.items().iter().any(|secret| is_named(secret, name));
+        if let Some(name) = used.iter().find(|name| !is_listed(name)) {
             let account = &account.metadata.name;
             return Err(format!(
                 "the Secret \"{name}\" is not allowed, because the service account {account} has the annotation \
@@ -124,81 +145,81 @@ pub fn require_account(
     state: &Snapshot,
     is_planned: impl Fn(&Key) -> bool,
 ) -> Result<(), ApiError> {
-    if &*key.resource != "pods" || !pod.may_mention("spec", "serviceAccountName") {
+    if &*key.resource != "pods" || !pod.may_mention(SPEC, PodSpec::SERVICE_ACCOUNT_NAME.name) {
         return Ok(());
     }
-    let given: AccountFields = pod.parts("spec");
+
+    let given: AccountFields = pod.parts(SPEC);
     let name = given.service_account_name.unwrap_or_default();
     if name.is_empty() || name == DEFAULT_ACCOUNT {
         return Ok(());
     }
+
     let namespace = &*key.namespace;
     let exists = |key: Key| state.get(&key).is_some() || is_planned(&key);
     // A missing namespace is reported when the write is applied.
     if exists(Key::new(service_account::RESOURCE, namespace, &name)) || !exists(Key::new("namespaces", "", namespace)) {
         return Ok(());
     }
+
     let why = format!("error looking up service account {namespace}/{name}: serviceaccount \"{name}\" not found");
     Err(forbidden(key, pod, &why))
 }
 
 /// Returns whether a pod's spec, or else its account, asks for the automatic volume or declines it.
 pub fn automounts(spec: &Value, account: Option<&Object>) -> Option<bool> {
-    spec[AUTOMOUNT]
-        .as_bool()
-        .or_else(|| account?.field_value(AUTOMOUNT).as_bool())
+    let of_pod = PodSpec::new(spec).automount_service_account_token();
+    of_pod.or_else(|| account_automounts(account?))
+}
+
+fn account_automounts(account: &Object) -> Option<bool> {
+    let field = ServiceAccount::AUTOMOUNT_SERVICE_ACCOUNT_TOKEN;
+    account.field_value(field.name).as_bool()
 }
 
 fn change_spec(pod: &mut Document, change: impl FnOnce(&mut Value)) {
-    pod.update("spec", |spec| spec.is_object().then(|| change(spec)).is_some());
+    pod.update(SPEC, |spec| spec.is_object().then(|| change(spec)).is_some());
 }
 
 fn add_volume(pod: &mut Document, account: &str) {
-    let Some(given) = pod.unparsed("spec").map(ToOwned::to_owned) else {
+    let Some(given) = pod.unparsed(SPEC).map(ToOwned::to_owned) else {
         return change_spec(pod, |spec| mount_everywhere(spec, account));
     };
+
     let known = LAST.with_borrow(|last| {
         let last = last.as_ref().filter(|(before, _)| before.get() == given.get());
         last.map(|(_, after)| after.clone())
     });
     if let Some(spec) = known {
-        return pod.set_raw("spec", spec);
+        return pod.set_raw(SPEC, spec);
     }
+
     change_spec(pod, |spec| mount_everywhere(spec, account));
-    LAST.set(pod.raw("spec").map(|after| (given, after.to_owned())));
+    LAST.set(pod.raw(SPEC).map(|after| (given, after.to_owned())));
 }
 
 /// Mounts the volume in each container that has nothing at its path. A copy of another pod has the volume already.
 fn mount_everywhere(spec: &mut Value, account: &str) {
-    let mut names = spec["volumes"].items().iter().map(|volume| volume["name"].text());
+    let mut names = PodSpec::new(spec).volumes().iter().map(|volume| volume.name());
     let present = names.find(|name| name.starts_with(VOLUME_PREFIX)).map(str::to_owned);
     let name = present.clone().unwrap_or_else(|| {
         let suffix = crc32fast::hash(account.as_bytes()) & 0xf_ffff;
         format!("{VOLUME_PREFIX}{suffix:05x}")
     });
+
     let mut is_needed = false;
-    for list in ["initContainers", "containers"] {
-        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            let mut mounts = container["volumeMounts"].items().iter();
-            if !mounts.any(|mount| mount["mountPath"].text().trim_end_matches('/') == MOUNT_PATH) {
-                push(
-                    container,
-                    "volumeMounts",
-                    json!({"name": name, "mountPath": MOUNT_PATH, "readOnly": true}),
-                );
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        for container in items_mut(spec, list.name) {
+            let mut mounts = Container::new(container).volume_mounts().iter();
+            if !mounts.any(|mount| mount.mount_path().trim_end_matches('/') == MOUNT_PATH) {
+                let mount = json!({"name": name, "mountPath": MOUNT_PATH, "readOnly": true});
+                push(container, Container::VOLUME_MOUNTS, mount);
                 is_needed = true;
             }
         }
     }
-    if is_needed && present.is_none() {
-        push(spec, "volumes", service_account::volume(&name));
-    }
-}
 
-pub(super) fn push(object: &mut Value, field: &str, item: Value) {
-    let Value::Object(fields) = object else { return };
-    match fields.entry(field).or_insert(Value::Null) {
-        Value::Array(items) => items.push(item),
-        other => *other = Value::Array(vec![item]),
+    if is_needed && present.is_none() {
+        push(spec, PodSpec::VOLUMES, service_account::volume(&name));
     }
 }

@@ -1,37 +1,38 @@
 //! Rules of a pod's user namespace, and of its supplemental groups.
-use crate::{Causes, FieldValue};
-use serde_json::Value;
+use super::lists::all_containers;
+use crate::Causes;
+use sampan_api::views::{Container, PodSpec, SecurityContext, VolumeMount};
 
 const FORBIDDEN: &str = "Forbidden: when `hostUsers` is false";
 
 /// Checks a pod's spec; `path` is its position in the object.
-pub(super) fn validate(path: &str, spec: &Value, causes: &mut Causes) {
-    let has_own_users = spec["hostUsers"] == false;
-    for field in ["hostNetwork", "hostPID", "hostIPC"] {
-        if has_own_users && spec[field] == true {
-            causes.add(format_args!("{path}.{field}"), FORBIDDEN);
-        }
+pub(super) fn validate(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
+    let has_own_users = spec.host_users() == Some(false);
+    if has_own_users {
+        causes.add_if(spec.host_network(), format_args!("{path}.hostNetwork"), FORBIDDEN);
+        causes.add_if(spec.host_pid(), format_args!("{path}.hostPID"), FORBIDDEN);
+        causes.add_if(spec.host_ipc(), format_args!("{path}.hostIPC"), FORBIDDEN);
     }
-    for list in ["containers", "initContainers", "ephemeralContainers"] {
-        for (number, container) in spec[list].indexed() {
-            let at = format_args!("{path}.{list}[{number}]");
-            if has_own_users {
-                volumes(&at.to_string(), container, causes);
-            } else if container["securityContext"]["procMount"] == "Unmasked" {
-                let message = "`hostUsers` must be false to use `Unmasked`";
-                causes.add(format_args!("{at}.securityContext.procMount"), message);
-            }
+
+    for (place, container) in all_containers(spec) {
+        let at = format_args!("{path}.{place}");
+        if has_own_users {
+            volumes(&at.to_string(), container, causes);
+        } else if container.security_context().proc_mount() == Some(SecurityContext::PROC_MOUNT_UNMASKED) {
+            let message = "`hostUsers` must be false to use `Unmasked`";
+            causes.add(format_args!("{at}.securityContext.procMount"), message);
         }
     }
 }
 
 /// Checks the volumes of a container in a user namespace.
-fn volumes(at: &str, container: &Value, causes: &mut Causes) {
-    if !container["volumeDevices"].items().is_empty() {
+fn volumes(at: &str, container: Container<'_>, causes: &mut Causes) {
+    if !container.volume_devices().is_empty() {
         causes.add(format_args!("{at}.volumeDevices"), FORBIDDEN);
     }
-    for (number, mount) in container["volumeMounts"].indexed() {
-        if mount["mountPropagation"] == "Bidirectional" {
+
+    for (number, mount) in container.volume_mounts().iter().enumerate() {
+        if mount.mount_propagation() == Some(VolumeMount::MOUNT_PROPAGATION_BIDIRECTIONAL) {
             let message = format!("{FORBIDDEN}: Linux passes no mount from a user namespace to the node");
             causes.add(format_args!("{at}.volumeMounts[{number}].mountPropagation"), message);
         }
@@ -40,9 +41,8 @@ fn volumes(at: &str, container: &Value, causes: &mut Causes) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::validate::manifest;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn pod(mut spec: Value, mut container: Value) -> Value {
         (container["name"], container["image"]) = (json!("c"), json!("i"));

@@ -1,60 +1,69 @@
 //! Rules of the spec of pods and pod templates: containers, ports and resources.
-use super::{hosts, users};
+use super::{
+    hosts,
+    lists::{all_containers, declared_containers, requests_and_limits},
+    users,
+};
 use crate::{
-    Causes, FieldValue,
+    Causes,
     names::{bad_port_name, is_dns_label, is_port_name},
 };
-use sampan_api::quantity;
+use sampan_api::{
+    quantity,
+    views::{Container, ContainerPort, PodSpec, ResourceRequirements},
+};
 use serde_json::Value;
 use std::{collections::BTreeSet, fmt::Arguments};
 
 /// Checks a pod's spec; `path` is its position in the object.
-pub fn spec(path: &str, spec: &Value, restart_policies: &[&str], causes: &mut Causes) {
-    causes.one_of(
-        format_args!("{path}.restartPolicy"),
-        &spec["restartPolicy"],
-        restart_policies,
-    );
-    if spec["containers"].items().is_empty() {
+pub fn spec(path: &str, spec: PodSpec<'_>, restart_policies: &[&str], causes: &mut Causes) {
+    // The default is not among the policies of all kinds.
+    let given_policy = &spec.json()[PodSpec::RESTART_POLICY];
+    causes.one_of(format_args!("{path}.restartPolicy"), given_policy, restart_policies);
+
+    if spec.containers().is_empty() {
         causes.add(format!("{path}.containers"), "required: at least one");
     }
     let mut names = BTreeSet::new();
-    for kind in ["containers", "initContainers", "ephemeralContainers"] {
-        for (at, one) in spec[kind].indexed() {
-            container(format_args!("{path}.{kind}[{at}]"), one, &mut names, causes);
-        }
+    for (place, one) in all_containers(spec) {
+        container(format_args!("{path}.{place}"), one, &mut names, causes);
     }
+
     host_ports(path, spec, causes);
     hosts::hosts(path, spec, causes);
     users::validate(path, spec, causes);
 }
 
 /// Checks a container; `names` are those of the containers before it.
-fn container<'a>(at: Arguments<'_>, container: &'a Value, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
-    let name = container["name"].text();
+fn container<'a>(at: Arguments<'_>, container: Container<'a>, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
+    let name = container.name();
     if !is_dns_label(name) {
         let message = format!("\"{name}\" is not a valid container name: 1 to 63 lower-case letters, digits and '-'");
         causes.add(format!("{at}.name"), message);
     } else if !names.insert(name) {
         causes.add(format!("{at}.name"), format!("\"{name}\" is a duplicate"));
     }
-    causes.required(at, container, &["image"]);
-    quantities(at, &container["resources"], causes);
+
+    causes.required(at, container.json(), &[Container::IMAGE.name]);
+    quantities(at, container.resources(), causes);
+
     let mut ports = BTreeSet::new();
-    for (number, one) in container["ports"].indexed() {
+    for (number, one) in container.ports().iter().enumerate() {
         port(format_args!("{at}.ports[{number}]"), one, &mut ports, causes);
     }
 }
 
 /// Checks a container's port; `names` are those of the ports before it.
-fn port<'a>(at: Arguments<'_>, port: &'a Value, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
-    causes.port_number(format_args!("{at}.containerPort"), port["containerPort"].number());
+fn port<'a>(at: Arguments<'_>, port: ContainerPort<'a>, names: &mut BTreeSet<&'a str>, causes: &mut Causes) {
+    causes.port_number(format_args!("{at}.containerPort"), port.container_port());
     if let Some(number) = host_port(port) {
         causes.port_number(format_args!("{at}.hostPort"), number);
     }
-    let Some(name) = port["name"].as_str().filter(|name| !name.is_empty()) else {
+
+    let name = port.name();
+    if name.is_empty() {
         return;
-    };
+    }
     if !is_port_name(name) {
         causes.add(format!("{at}.name"), bad_port_name(name));
     } else if !names.insert(name) {
@@ -63,37 +72,35 @@ fn port<'a>(at: Arguments<'_>, port: &'a Value, names: &mut BTreeSet<&'a str>, c
 }
 
 /// Returns the host port that a container's port requests, if any.
-fn host_port(port: &Value) -> Option<i64> {
-    port["hostPort"].as_i64().filter(|number| *number != 0)
+fn host_port(port: ContainerPort<'_>) -> Option<i64> {
+    Some(port.host_port()).filter(|number| *number != 0)
 }
 
 /// Checks the host ports of all containers that run at the same time.
-fn host_ports(path: &str, spec: &Value, causes: &mut Causes) {
+fn host_ports(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
     let mut taken = BTreeSet::new();
-    for kind in ["containers", "initContainers"] {
-        for (at, container) in spec[kind].indexed() {
-            for (number, port) in container["ports"].indexed() {
-                let Some(on_host) = host_port(port) else { continue };
-                let field = format!("{path}.{kind}[{at}].ports[{number}].hostPort");
-                let protocol = port["protocol"].as_str().unwrap_or("TCP");
-                let address = port["hostIP"].text();
-                if spec["hostNetwork"] == true && port["containerPort"] != on_host {
-                    let message = format!(
-                        "{on_host} is not the containerPort, which is {}: with hostNetwork they are one",
-                        port["containerPort"]
-                    );
-                    causes.add(field, message);
-                } else if kind == "containers" && !taken.insert((on_host, protocol, address)) {
-                    causes.add(field, format!("{on_host}/{protocol} is a duplicate"));
-                }
+    for (place, container) in declared_containers(spec) {
+        let is_main = place.list == PodSpec::CONTAINERS.name;
+        for (number, port) in container.ports().iter().enumerate() {
+            let Some(on_host) = host_port(port) else { continue };
+            let field = format!("{path}.{place}.ports[{number}].hostPort");
+            let protocol = port.json()[ContainerPort::PROTOCOL].as_str().unwrap_or("TCP");
+
+            if spec.host_network() && port.container_port() != on_host {
+                let given = &port.json()[ContainerPort::CONTAINER_PORT];
+                let message =
+                    format!("{on_host} is not the containerPort, which is {given}: with hostNetwork they are one");
+                causes.add(field, message);
+            } else if is_main && !taken.insert((on_host, protocol, port.host_ip())) {
+                causes.add(field, format!("{on_host}/{protocol} is a duplicate"));
             }
         }
     }
 }
 
-pub(super) fn quantities(at: Arguments<'_>, resources: &Value, causes: &mut Causes) {
-    for list in ["requests", "limits"] {
-        for (name, value) in resources[list].entries() {
+pub(super) fn quantities(at: Arguments<'_>, resources: ResourceRequirements<'_>, causes: &mut Causes) {
+    for (list, amounts) in requests_and_limits(resources) {
+        for (name, value) in amounts.iter() {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let message = match quantity::millis(&text) {
                 Err(error) => error.to_string(),
@@ -103,10 +110,13 @@ pub(super) fn quantities(at: Arguments<'_>, resources: &Value, causes: &mut Caus
             causes.add(format!("{at}.resources.{list}.{name}"), message);
         }
     }
+
     super::exclusive::huge_pages(at, resources, causes);
+
     for name in ["cpu", "memory"] {
-        let of = |list: &str| quantity::millis(resources[list][name].as_str()?).ok();
-        if of("limits").is_some_and(|limit| of("requests") > Some(limit)) {
+        let millis = |amounts: &Value| quantity::millis(amounts[name].as_str()?).ok();
+        let limit = millis(resources.limits().json());
+        if limit.is_some() && millis(resources.requests().json()) > limit {
             let message = "must not be more than the limit";
             causes.add(format!("{at}.resources.requests.{name}"), message);
         }

@@ -1,15 +1,22 @@
 //! Rules of a pod's volumes, and of their places in the containers.
-use super::downward_api::field_ref;
+use super::{
+    downward_api::field_ref,
+    lists::{all_containers, is_named},
+};
 use crate::{
-    Causes, FieldValue,
+    Causes,
     names::{bad_dns_label, is_dns_label},
     volume,
 };
+use sampan_api::views::{
+    CSIVolumeSource, Container, DownwardAPIVolumeSource, NFSVolumeSource, PodSpec, ProjectedVolumeSource, Volume,
+    VolumeMount,
+};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt::Arguments};
 
 /// The sources that consist of files, which can also be parts of a projected volume.
-const FILE_SOURCES: [&str; 3] = ["configMap", "downwardAPI", "secret"];
+const FILE_SOURCES: [&str; 3] = [Volume::CONFIG_MAP.name, Volume::DOWNWARD_API.name, Volume::SECRET.name];
 
 /// The fields of a pod that a file can have, besides single labels and annotations.
 const FIELDS_OF_FILES: [&str; 5] = [
@@ -24,11 +31,11 @@ const FIELDS_OF_FILES: [&str; 5] = [
 const MAX_MODE: i64 = 0o777;
 
 /// Checks the volumes of a pod's spec, and where they are mounted; `path` is its position in the object.
-pub(super) fn volumes(path: &str, spec: &Value, causes: &mut Causes) {
+pub(super) fn volumes(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
     let mut names = BTreeSet::new();
-    for (number, one) in spec["volumes"].indexed() {
+    for (number, one) in spec.volumes().iter().enumerate() {
         let at = format!("{path}.volumes[{number}]");
-        let name = one["name"].text();
+        let name = one.name();
         let is_new = names.insert(name);
         if !is_dns_label(name) {
             causes.add(format!("{at}.name"), bad_dns_label(name, "name of a volume"));
@@ -37,58 +44,72 @@ pub(super) fn volumes(path: &str, spec: &Value, causes: &mut Causes) {
         }
         volume(&at, one, causes);
     }
-    for kind in ["containers", "initContainers", "ephemeralContainers"] {
-        for (number, container) in spec[kind].indexed() {
-            let at = format!("{path}.{kind}[{number}]");
-            mounts(&at, container, &names, causes);
-            devices(&format!("{at}.volumeDevices"), container, spec, causes);
-        }
+
+    for (place, container) in all_containers(spec) {
+        let at = format!("{path}.{place}");
+        mounts(&at, container, &names, causes);
+        devices(&format!("{at}.volumeDevices"), container, spec, causes);
     }
 }
 
-fn volume(at: &str, volume: &Value, causes: &mut Causes) {
-    if volume["csi"].is_object() {
-        causes.driver_name(format_args!("{at}.csi.driver"), &volume["csi"]["driver"]);
+fn volume(at: &str, volume: Volume<'_>, causes: &mut Causes) {
+    let csi = volume.csi();
+    if csi.is_set() {
+        causes.driver_name(format_args!("{at}.csi.driver"), &csi.json()[CSIVolumeSource::DRIVER]);
     }
+
     super::exclusive::medium(at, volume, causes);
-    export(at, &volume["nfs"], causes);
-    let image = &volume["image"];
-    if image.is_object() && image["reference"].text().is_empty() {
+    export(at, volume.nfs().json(), causes);
+
+    let image = volume.image();
+    if image.is_set() && image.reference().is_empty() {
         causes.add(format!("{at}.image.reference"), "required: the name of an image");
     }
-    for source in FILE_SOURCES {
-        files(&format!("{at}.{source}"), &volume[source], causes);
-    }
-    let projected = &volume["projected"];
-    mode(format!("{at}.projected.defaultMode"), &projected["defaultMode"], causes);
-    for (number, part) in projected["sources"].indexed() {
+
+    file_sources(at, volume.json(), causes);
+    projected(at, volume.projected(), causes);
+}
+
+fn projected(at: &str, projected: ProjectedVolumeSource<'_>, causes: &mut Causes) {
+    mode(format!("{at}.projected.defaultMode"), projected.default_mode(), causes);
+
+    for (number, part) in projected.sources().iter().enumerate() {
         let at = format!("{at}.projected.sources[{number}]");
-        causes.token_lifetime(format_args!("{at}.serviceAccountToken"), &part["serviceAccountToken"]);
-        for source in FILE_SOURCES {
-            files(&format!("{at}.{source}"), &part[source], causes);
-        }
+        let token = part.service_account_token();
+        causes.token_lifetime(format_args!("{at}.serviceAccountToken"), token.json());
+        file_sources(&at, part.json(), causes);
     }
 }
 
 /// Checks the `nfs` of a volume or a PersistentVolume, if it has one.
 pub(crate) fn export(at: &str, nfs: &Value, causes: &mut Causes) {
-    if nfs["path"]
-        .as_str()
-        .is_some_and(|path| !path.is_empty() && !path.starts_with('/'))
-    {
+    let path = NFSVolumeSource::new(nfs).path();
+    if !path.is_empty() && !path.starts_with('/') {
         causes.add(format!("{at}.nfs.path"), "must be an absolute path");
     }
 }
 
-fn files(at: &str, source: &Value, causes: &mut Causes) {
-    mode(format!("{at}.defaultMode"), &source["defaultMode"], causes);
-    for (number, file) in source["items"].indexed() {
+/// Checks the [`FILE_SOURCES`] of a volume, or of a part of a projected one.
+fn file_sources(at: &str, parent: &Value, causes: &mut Causes) {
+    for name in FILE_SOURCES {
+        // This type has all fields that are checked in any of them.
+        let source = DownwardAPIVolumeSource::new(&parent[name]);
+        files(&format!("{at}.{name}"), source, causes);
+    }
+}
+
+fn files(at: &str, source: DownwardAPIVolumeSource<'_>, causes: &mut Causes) {
+    mode(format!("{at}.defaultMode"), source.default_mode(), causes);
+
+    for (number, file) in source.items().iter().enumerate() {
         let at = format!("{at}.items[{number}]");
-        mode(format!("{at}.mode"), &file["mode"], causes);
-        within_volume(format!("{at}.path"), file["path"].text(), causes);
+        if let Some(own) = file.mode() {
+            mode(format!("{at}.mode"), own, causes);
+        }
+        within_volume(format!("{at}.path"), file.path(), causes);
         field_ref(
             format_args!("{at}.fieldRef"),
-            &file["fieldRef"],
+            file.field_ref(),
             &FIELDS_OF_FILES,
             causes,
         );
@@ -104,92 +125,106 @@ pub(super) fn within_volume(field: String, path: &str, causes: &mut Causes) {
     }
 }
 
-fn mode(field: String, mode: &Value, causes: &mut Causes) {
-    if let Some(mode) = mode.as_i64().filter(|mode| !(0..=MAX_MODE).contains(mode)) {
+fn mode(field: String, mode: i64, causes: &mut Causes) {
+    if !(0..=MAX_MODE).contains(&mode) {
         let message = format!("{mode} is not a file mode: expected 0 to {MAX_MODE}, which is 0777 in octal");
         causes.add(field, message);
     }
 }
 
 /// Checks the mounts of a container; `volumes` are the names of the pod's volumes.
-fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Causes) {
+fn mounts(at: &str, container: Container<'_>, volumes: &BTreeSet<&str>, causes: &mut Causes) {
+    let is_privileged = container.security_context().privileged() == Some(true);
     let mut paths = BTreeSet::new();
-    for (number, mount) in container["volumeMounts"].indexed() {
+    for (number, mount) in container.volume_mounts().iter().enumerate() {
         let at = format_args!("{at}.volumeMounts[{number}]");
-        let field = |name: &str| format!("{at}.{name}");
-        let text = |name: &str| mount[name].text();
-        let (name, path) = (text("name"), text("mountPath"));
+
+        let name = mount.name();
         if !volumes.contains(name) {
             let message = format!("the pod has no volume \"{name}\": add it to volumes");
-            causes.add(field("name"), message);
+            causes.add(format_args!("{at}.name"), message);
         }
+
+        let path = mount.mount_path();
         if !paths.insert(path) {
-            causes.add(field("mountPath"), format!("\"{path}\" is a duplicate"));
+            causes.add(format_args!("{at}.mountPath"), format!("\"{path}\" is a duplicate"));
         }
-        if text("mountPropagation") == "Bidirectional" && container["securityContext"]["privileged"] != true {
+
+        if mount.mount_propagation() == Some(VolumeMount::MOUNT_PROPAGATION_BIDIRECTIONAL) && !is_privileged {
             let message = "Bidirectional mount propagation is available only to privileged containers";
-            causes.add(field("mountPropagation"), message);
+            causes.add(format_args!("{at}.mountPropagation"), message);
         }
-        match text("recursiveReadOnly") {
-            "" | "Disabled" => {}
-            _ if !matches!(text("mountPropagation"), "" | "None") => {
-                causes.add(
-                    field("recursiveReadOnly"),
-                    "needs mountPropagation None: later mounts are not made read-only",
-                );
-            }
-            _ if mount["readOnly"] != true => causes.add(field("recursiveReadOnly"), "needs readOnly: set that, too"),
-            _ => {}
-        }
-        for name in ["subPath", "subPathExpr"] {
-            within_volume(field(name), text(name), causes);
-        }
-        if !text("subPath").is_empty() && !text("subPathExpr").is_empty() {
-            causes.add(
-                field("subPathExpr"),
-                "cannot be set beside subPath: leave one of them out",
-            );
-        }
+
+        recursive_read_only(at, mount, causes);
+        sub_paths(at, mount, causes);
+    }
+}
+
+fn recursive_read_only(at: Arguments<'_>, mount: VolumeMount<'_>, causes: &mut Causes) {
+    if matches!(mount.recursive_read_only(), None | Some("" | "Disabled")) {
+        return;
+    }
+
+    let field = format_args!("{at}.recursiveReadOnly");
+    if !matches!(mount.mount_propagation(), None | Some("" | "None")) {
+        causes.add(
+            field,
+            "needs mountPropagation None: later mounts are not made read-only",
+        );
+    } else if !mount.read_only() {
+        causes.add(field, "needs readOnly: set that, too");
+    }
+}
+
+fn sub_paths(at: Arguments<'_>, mount: VolumeMount<'_>, causes: &mut Causes) {
+    within_volume(format!("{at}.subPath"), mount.sub_path(), causes);
+    within_volume(format!("{at}.subPathExpr"), mount.sub_path_expr(), causes);
+
+    if !mount.sub_path().is_empty() && !mount.sub_path_expr().is_empty() {
+        let message = "cannot be set beside subPath: leave one of them out";
+        causes.add(format_args!("{at}.subPathExpr"), message);
     }
 }
 
 /// Checks the block devices of a container in the pod with this spec.
-fn devices(at: &str, container: &Value, spec: &Value, causes: &mut Causes) {
-    let (devices, mounts) = (&container["volumeDevices"], container["volumeMounts"].items());
-    for (number, device) in devices.indexed() {
-        let field = |name: &str| format!("{at}[{number}].{name}");
-        let (name, path) = (device["name"].text(), device["devicePath"].text());
-        let volume = spec["volumes"].items().iter().find(|volume| volume["name"] == name);
-        if volume.is_none_or(|volume| volume["persistentVolumeClaim"].is_null() && volume["ephemeral"].is_null()) {
-            causes.add(
-                field("name"),
-                format!("the pod has no volume \"{name}\" with a claim: add it to volumes"),
-            );
-        } else if mounts.iter().any(|mount| mount["name"] == name) {
-            causes.add(
-                field("name"),
-                format!("\"{name}\" is in volumeMounts, too: leave one of them out"),
-            );
+fn devices(at: &str, container: Container<'_>, spec: PodSpec<'_>, causes: &mut Causes) {
+    let mounts = container.volume_mounts();
+    let has_claim = |volume: Volume<'_>| volume.persistent_volume_claim().is_set() || volume.ephemeral().is_set();
+    for (number, device) in container.volume_devices().iter().enumerate() {
+        let field = format_args!("{at}[{number}].name");
+        let name = device.name();
+        let volume = spec.volumes().iter().find(|volume| is_named(volume.json(), name));
+        if !volume.is_some_and(has_claim) {
+            let message = format!("the pod has no volume \"{name}\" with a claim: add it to volumes");
+            causes.add(field, message);
+        } else if mounts.iter().any(|mount| is_named(mount.json(), name)) {
+            let message = format!("\"{name}\" is in volumeMounts, too: leave one of them out");
+            causes.add(field, message);
         }
+
+        let field = format_args!("{at}[{number}].devicePath");
+        let path = device.device_path();
         if !path.starts_with('/') || path.split('/').any(|part| part == "..") {
-            causes.add(field("devicePath"), "must be absolute and without \"..\"");
-        } else if mounts.iter().any(|mount| mount["mountPath"] == path) {
-            causes.add(field("devicePath"), format!("\"{path}\" is a mountPath, too"));
+            causes.add(field, "must be absolute and without \"..\"");
+        } else if mounts.iter().any(|mount| mount.mount_path() == path) {
+            causes.add(field, format!("\"{path}\" is a mountPath, too"));
         }
     }
 }
 
 /// Checks the claims in a pod's spec; `path` is its position in the object.
-pub fn claims(path: &str, spec: &Value, causes: &mut Causes) {
-    for (number, volume) in spec["volumes"].indexed() {
-        let (named, ephemeral) = (&volume["persistentVolumeClaim"], &volume["ephemeral"]);
-        if !named.is_null() {
+pub fn claims(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
+    for (number, volume) in spec.volumes().iter().enumerate() {
+        let named = volume.persistent_volume_claim();
+        if named.is_set() {
             let field = format!("{path}.volumes[{number}].persistentVolumeClaim.claimName");
-            causes.name(field, named["claimName"].text());
+            causes.name(field, named.claim_name());
         }
-        if !ephemeral.is_null() {
+
+        let ephemeral = volume.ephemeral();
+        if ephemeral.is_set() {
             let at = format!("{path}.volumes[{number}].ephemeral.volumeClaimTemplate.spec");
-            volume::claim_spec(&at, &ephemeral["volumeClaimTemplate"]["spec"], causes);
+            volume::claim_spec(&at, ephemeral.volume_claim_template().spec().json(), causes);
         }
     }
 }

@@ -1,13 +1,10 @@
 //! Rules of the annotations that configure the Wasm containers of pods and pod templates.
-use crate::{Causes, Document, FieldValue, Request};
+use crate::{Causes, Document, Request};
 use sampan_api::{
     ApiError, Meta,
+    views::{Pod, PodSpec, PodTemplateSpec, Volume},
     wasm_annotations::{KEY_VALUE_VOLUME, KeyValueSource, PREFIX, SQLITE_MIGRATIONS, SQLITE_VOLUME, WasmSettings},
 };
-use serde_json::Value;
-
-/// The types of volumes that no container can write to.
-const READ_ONLY_TYPES: [&str; 5] = ["configMap", "secret", "downwardAPI", "projected", "image"];
 
 /// Returns the annotations of a pod that are such settings.
 pub fn settings(metadata: &Meta) -> impl Iterator<Item = (&str, &str)> {
@@ -17,18 +14,22 @@ pub fn settings(metadata: &Meta) -> impl Iterator<Item = (&str, &str)> {
 }
 
 pub fn validate_pod(pod: &Document, causes: &mut Causes) {
-    validate("metadata", settings(&pod.metadata), &pod["spec"], causes);
+    validate("metadata", settings(&pod.metadata), pod.get(Pod::SPEC), causes);
 }
 
 /// Checks a template; `at` is its position in the object, and `spec` that of its pods.
-pub fn validate_template(at: &str, template: &Value, spec: &Value, causes: &mut Causes) {
-    let annotations = template["metadata"]["annotations"].entries();
-    let annotations = annotations.map(|(name, text)| (name.as_str(), text.text()));
-    validate(&format!("{at}.metadata"), annotations, spec, causes);
+pub fn validate_template(at: &str, template: PodTemplateSpec<'_>, spec: PodSpec<'_>, causes: &mut Causes) {
+    let annotations = template.metadata().annotations();
+    validate(&format!("{at}.metadata"), annotations.iter(), spec, causes);
     super::dormant::validate_template(at, template, spec, causes);
 }
 
-fn validate<'a>(at: &str, annotations: impl Iterator<Item = (&'a str, &'a str)>, spec: &Value, causes: &mut Causes) {
+fn validate<'a>(
+    at: &str,
+    annotations: impl Iterator<Item = (&'a str, &'a str)>,
+    spec: PodSpec<'_>,
+    causes: &mut Causes,
+) {
     let settings = match WasmSettings::parse(annotations) {
         Ok(settings) => settings,
         Err(error) => return causes.add(format_args!("{at}.annotations[{}]", error.name), &error.reason),
@@ -37,31 +38,40 @@ fn validate<'a>(at: &str, annotations: impl Iterator<Item = (&'a str, &'a str)>,
         Some(KeyValueSource::Volume(name)) => Some(name),
         _ => None,
     };
-    let is_of = |volume: &Value, types: &[&str]| types.iter().any(|kind| volume[*kind].is_object());
+
     for (annotation, name, is_written) in [
         (KEY_VALUE_VOLUME, key_value, true),
         (SQLITE_VOLUME, settings.sqlite_volume, true),
         (SQLITE_MIGRATIONS, settings.sqlite_migrations, false),
     ] {
         let Some(name) = name else { continue };
-        let is_read_only =
-            |volume: &Value| is_of(volume, &READ_ONLY_TYPES) || volume["persistentVolumeClaim"]["readOnly"] == true;
-        let mut volumes = spec["volumes"].items().iter();
-        let reason = match volumes.find(|volume| volume["name"].text() == name) {
+        let reason = match spec.volumes().iter().find(|volume| volume.name() == name) {
             None => "is not a volume of the pod",
             Some(volume) if is_written && is_read_only(volume) => {
                 "is read-only: name a claim, an emptyDir or a hostPath"
             }
-            Some(volume) if !is_written && !is_of(volume, &["configMap", "secret", "projected"]) => {
+            Some(volume) if !is_written && !is_of_objects(volume) => {
                 "must be of the type configMap, secret or projected"
             }
             Some(_) => continue,
         };
-        causes.add(
-            format!("{at}.annotations[{annotation}]"),
-            format_args!("\"{name}\" {reason}"),
-        );
+
+        let field = format_args!("{at}.annotations[{annotation}]");
+        causes.add(field, format_args!("\"{name}\" {reason}"));
     }
+}
+
+/// Returns true if the files of a volume come from ConfigMaps or Secrets.
+fn is_of_objects(volume: Volume<'_>) -> bool {
+    volume.config_map().is_set() || volume.secret().is_set() || volume.projected().is_set()
+}
+
+/// Returns true if no container can write to a volume.
+fn is_read_only(volume: Volume<'_>) -> bool {
+    is_of_objects(volume)
+        || volume.downward_api().is_set()
+        || volume.image().is_set()
+        || volume.persistent_volume_claim().read_only()
 }
 
 /// Checks that an update leaves these settings alone: a running container would not follow,
@@ -94,7 +104,8 @@ mod tests {
         let spec = json!({"volumes": [{"name": "data", "emptyDir": {}}, {"name": "conf", "configMap": {"name": "c"}}]});
         let causes = |name: &str, text: &str| {
             let (template, mut causes) = (json!({"metadata": {"annotations": {name: text}}}), Causes::default());
-            validate_template("spec.template", &template, &spec, &mut causes);
+            let template = PodTemplateSpec::new(&template);
+            validate_template("spec.template", template, PodSpec::new(&spec), &mut causes);
             causes.0
         };
         assert!(causes(KEY_VALUE_VOLUME, "data").is_empty() && causes(CONCURRENCY, "5").is_empty());

@@ -1,5 +1,10 @@
 //! ReplicationControllers.
-use crate::{Causes, Document, FieldValue, Strategy, strategy::Defaults, workload};
+use crate::{
+    Causes, Document, Strategy,
+    strategy::Defaults,
+    workload::{self, WorkloadSpec},
+};
+use sampan_api::views::{ObjectMeta, PodTemplateSpec, ReplicationController, ReplicationControllerSpec};
 use sampan_printers::columns::{AGE, NAME, joined, standard, wide};
 use serde_json::{Map, Value, json};
 
@@ -11,33 +16,43 @@ pub(crate) const REPLICATION_CONTROLLER: Strategy = Strategy {
     defaults: &[("ReplicationControllerSpec", template_selector)],
     columns: &[
         NAME,
-        standard("DESIRED", |o, _| workload::wanted(o).to_string()),
-        standard("CURRENT", |o, _| o["status"]["replicas"].number().to_string()),
-        standard("READY", |o, _| o["status"]["readyReplicas"].number().to_string()),
+        standard("DESIRED", |o, _| {
+            ReplicationController::new(o).spec().replicas().to_string()
+        }),
+        standard("CURRENT", |o, _| {
+            ReplicationController::new(o).status().replicas().to_string()
+        }),
+        standard("READY", |o, _| {
+            ReplicationController::new(o).status().ready_replicas().to_string()
+        }),
         AGE,
         workload::CONTAINERS,
         workload::IMAGES,
-        wide("SELECTOR", |o, _| joined(&o["spec"]["selector"])),
+        wide("SELECTOR", |o, _| {
+            joined(ReplicationController::new(o).spec().selector().json())
+        }),
     ],
     ..workload::WORKLOAD
 };
 
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    let mut given = [&spec["selector"], &spec["template"]["metadata"]["labels"]].into_iter();
-    let Some(labels) = given.find(|labels| labels.as_object().is_some_and(|labels| !labels.is_empty())) else {
+    let spec = object.get(ReplicationController::SPEC);
+    let given = [spec.selector(), spec.template().metadata().labels()];
+    let Some(labels) = given.into_iter().find(|labels| !labels.is_empty()) else {
         return causes.add("spec.selector", "required: labels, here or in the template");
     };
-    let mut of_replica_set = spec.clone();
-    of_replica_set["selector"] = json!({"matchLabels": labels});
-    workload::replicated(&of_replica_set, causes);
+
+    let mut of_replica_set = spec.json().clone();
+    of_replica_set[WorkloadSpec::SELECTOR] = json!({"matchLabels": labels.json()});
+    workload::replicated(WorkloadSpec::new(&of_replica_set), causes);
 }
 
 fn template_selector(spec: &mut Map<String, Value>) -> Defaults {
-    let labels = spec
-        .get("template")
-        .and_then(|template| template["metadata"].get("labels"));
-    labels.map(|labels| ("selector", labels.clone())).into_iter().collect()
+    let template = spec
+        .get(ReplicationControllerSpec::TEMPLATE.name)
+        .map(PodTemplateSpec::new);
+    let labels = template.and_then(|template| template.metadata().json().get(ObjectMeta::LABELS.name));
+    Vec::from_iter(labels.map(|labels| (ReplicationControllerSpec::SELECTOR.name, labels.clone())))
 }
 
 #[cfg(test)]

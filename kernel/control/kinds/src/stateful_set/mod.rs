@@ -1,11 +1,17 @@
 //! StatefulSets.
 use crate::{
-    Causes, Document, FieldValue, Strategy,
+    Causes, Document, Strategy,
     names::{bad_dns_label, is_dns_label},
     pod, volume,
     workload::{self, ROLLING, rolling_amount},
 };
-use sampan_api::storage;
+use sampan_api::{
+    storage,
+    views::{
+        PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec, RollingUpdateStatefulSetStrategy, StatefulSet,
+        StatefulSetSpec, StatefulSetUpdateStrategy, VolumeResourceRequirements,
+    },
+};
 use sampan_printers::columns::{AGE, NAME, standard};
 use serde_json::{Value, json};
 use std::{borrow::Cow, collections::BTreeSet};
@@ -25,7 +31,8 @@ pub(crate) const STATEFUL_SET: Strategy = Strategy {
     columns: &[
         NAME,
         standard("READY", |o, _| {
-            format!("{}/{}", o["status"]["readyReplicas"].number(), workload::wanted(o))
+            let set = StatefulSet::new(o);
+            format!("{}/{}", set.status().ready_replicas(), set.spec().replicas())
         }),
         AGE,
         workload::CONTAINERS,
@@ -35,70 +42,76 @@ pub(crate) const STATEFUL_SET: Strategy = Strategy {
 };
 
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    let rolling = workload::update_strategy(spec, causes);
+    let spec = object.get(StatefulSet::SPEC);
+    workload::set_of_pods(workload::spec(object), causes);
+
     workload::short_name(object, "the hash of a revision", causes);
     if object.metadata.name.contains('.') {
-        causes.add(
-            "metadata.name",
-            "must not contain '.': it becomes the host name of pods",
-        );
+        let message = "must not contain '.': it becomes the host name of pods";
+        causes.add("metadata.name", message);
     }
-    if let Some(name) = spec["serviceName"]
-        .as_str()
-        .filter(|name| !name.is_empty() && !is_dns_label(name))
-    {
-        causes.add("spec.serviceName", bad_dns_label(name, "name of a Service"));
+
+    let service = spec.service_name();
+    if !service.is_empty() && !is_dns_label(service) {
+        causes.add("spec.serviceName", bad_dns_label(service, "name of a Service"));
     }
-    if rolling_amount(rolling, "maxUnavailable", 1, causes) == Some(0) {
-        causes.add(
-            format!("{ROLLING}.maxUnavailable"),
-            "must not be 0: the rollout could not proceed",
-        );
-    }
-    if spec["updateStrategy"]["type"] == "OnDelete" && !rolling.is_null() {
-        causes.add(
-            ROLLING,
-            "is only for type RollingUpdate: leave it out, or change the type",
-        );
-    }
+
+    update_strategy(spec.update_strategy(), causes);
     claims(spec, causes);
 }
 
-fn claims(spec: &Value, causes: &mut Causes) {
+fn update_strategy(strategy: StatefulSetUpdateStrategy<'_>, causes: &mut Causes) {
+    let rolling = strategy.rolling_update();
+    let field = RollingUpdateStatefulSetStrategy::MAX_UNAVAILABLE.name;
+    if rolling_amount(rolling.json(), field, 1, causes) == Some(0) {
+        let message = "must not be 0: the rollout could not proceed";
+        causes.add(format!("{ROLLING}.{field}"), message);
+    }
+
+    if strategy.type_() == StatefulSetUpdateStrategy::TYPE_ON_DELETE && rolling.is_set() {
+        let message = "is only for type RollingUpdate: leave it out, or change the type";
+        causes.add(ROLLING, message);
+    }
+}
+
+fn claims(spec: StatefulSetSpec<'_>, causes: &mut Causes) {
     let mut names = BTreeSet::new();
-    for (number, template) in spec["volumeClaimTemplates"].indexed() {
+    for (number, template) in spec.volume_claim_templates().iter().enumerate() {
         let at = format!("spec.volumeClaimTemplates[{number}]");
         if number == MAX_CLAIM_TEMPLATES {
             return causes.add(at, format!("exceeds the limit of {MAX_CLAIM_TEMPLATES} templates"));
         }
-        let name = template["metadata"]["name"].text();
+
+        let name = template.metadata().name();
         if !is_dns_label(name) {
             causes.add(format!("{at}.metadata.name"), bad_dns_label(name, "name of a volume"));
         } else if !names.insert(name) {
             causes.add(format!("{at}.metadata.name"), format!("\"{name}\" is a duplicate"));
         }
-        causes.template_labels(&at, template);
-        volume::claim_spec(&format!("{at}.spec"), &template["spec"], causes);
+
+        causes.template_labels(&at, template.json());
+        volume::claim_spec(&format!("{at}.spec"), template.spec().json(), causes);
     }
 }
 
 fn validate_manifest(set: &Document, causes: &mut Causes) {
-    let template = &set["spec"]["template"];
-    let pods = with_claims(&template["spec"], &set["spec"]);
-    pod::spec_of_manifest("spec.template.spec", &pods, true, causes);
-    pod::wasm::validate_template("spec.template", template, &pods, causes);
-    causes.template_labels("spec.template", template);
+    let spec = set.get(StatefulSet::SPEC);
+    let of_pods = with_claims(spec);
+    let of_pods = PodSpec::new(&of_pods);
+
+    pod::spec_of_manifest("spec.template.spec", of_pods, true, causes);
+    pod::wasm::validate_template("spec.template", spec.template(), of_pods, causes);
+    causes.template_labels("spec.template", spec.template().json());
 }
 
-/// Returns a pod's spec with the volumes that it gets from the claim templates in its owner's spec.
-fn with_claims<'a>(pod: &'a Value, owner: &Value) -> Cow<'a, Value> {
-    let mut pod = Cow::Borrowed(pod);
-    for (_, template) in owner["volumeClaimTemplates"].indexed().take(MAX_CLAIM_TEMPLATES) {
-        let name = template["metadata"]["name"].text();
-        if is_dns_label(name) && pod["volumes"].indexed().all(|(_, volume)| volume["name"] != name) {
+/// Returns the spec of a set's pods, with the volumes that they get from its claim templates.
+fn with_claims(set: StatefulSetSpec<'_>) -> Cow<'_, Value> {
+    let mut pod = Cow::Borrowed(set.template().spec().json());
+    for template in set.volume_claim_templates().iter().take(MAX_CLAIM_TEMPLATES) {
+        let name = template.metadata().name();
+        if is_dns_label(name) && PodSpec::new(&pod).volumes().iter().all(|volume| volume.name() != name) {
             let volume = json!({"name": name, "persistentVolumeClaim": {"claimName": name}});
-            match &mut pod.to_mut()["volumes"] {
+            match &mut pod.to_mut()[PodSpec::VOLUMES] {
                 Value::Array(volumes) => volumes.push(volume),
                 none => *none = json!([volume]),
             }
@@ -108,15 +121,22 @@ fn with_claims<'a>(pod: &'a Value, owner: &Value) -> Cow<'a, Value> {
 }
 
 fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
-    let (stored, next) = (&stored["spec"], &next["spec"]);
-    for field in ["selector", "serviceName", "podManagementPolicy"] {
-        if stored[field] != next[field] {
+    let stored = stored.get(StatefulSet::SPEC);
+    let next = next.get(StatefulSet::SPEC);
+
+    for field in [
+        StatefulSetSpec::SELECTOR.name,
+        StatefulSetSpec::SERVICE_NAME.name,
+        StatefulSetSpec::POD_MANAGEMENT_POLICY.name,
+    ] {
+        if stored.json()[field] != next.json()[field] {
             let why = ": delete the set with --cascade=orphan, which keeps its pods, and create it again";
             causes.immutable(format_args!("spec.{field}"), why);
         }
     }
 
-    let [had, has] = [stored, next].map(|spec| spec["volumeClaimTemplates"].items());
+    let had = stored.volume_claim_templates();
+    let has = next.volume_claim_templates();
     if had.len() != has.len() || !had.iter().zip(has).all(|(old, new)| is_same_or_larger(old, new)) {
         let why = ", apart from a larger requested storage: delete the set with --cascade=orphan, which keeps its pods and \
                    claims, and create it again";
@@ -125,14 +145,21 @@ fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
 }
 
 /// Returns whether a claim template is unchanged, or only requests more storage for the claims of new pods.
-fn is_same_or_larger(stored: &Value, next: &Value) -> bool {
-    let bytes = |template: &Value| storage::bytes(&template["spec"]["resources"]["requests"]);
-    let without_size = |template: &Value| {
-        let mut spec = template["spec"].clone();
-        spec.pointer_mut("/resources/requests/storage").map(Value::take);
-        spec
-    };
-    stored["metadata"] == next["metadata"] && bytes(stored) <= bytes(next) && without_size(stored) == without_size(next)
+fn is_same_or_larger(stored: PersistentVolumeClaim<'_>, next: PersistentVolumeClaim<'_>) -> bool {
+    let bytes = |template: PersistentVolumeClaim<'_>| storage::bytes(template.spec().resources().requests().json());
+    stored.metadata() == next.metadata()
+        && bytes(stored) <= bytes(next)
+        && without_size(stored.spec()) == without_size(next.spec())
+}
+
+fn without_size(spec: PersistentVolumeClaimSpec<'_>) -> Value {
+    let mut spec = spec.json().clone();
+    let resources = spec.get_mut(PersistentVolumeClaimSpec::RESOURCES.name);
+    let requests = resources.and_then(|resources| resources.get_mut(VolumeResourceRequirements::REQUESTS.name));
+    if let Some(size) = requests.and_then(|requests| requests.get_mut("storage")) {
+        *size = Value::Null;
+    }
+    spec
 }
 
 #[cfg(test)]
