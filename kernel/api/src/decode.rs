@@ -94,6 +94,7 @@ fn steps(read: &[u8]) -> Vec<Step<'_>> {
             _ => {}
         }
     }
+
     // Before the start of an item, the error may concern the previous item or the list, so the path ends at the list.
     if matches!(read.trim_ascii_end().last(), Some(b',' | b'[')) {
         open.pop();

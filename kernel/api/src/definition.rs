@@ -143,6 +143,7 @@ impl Definition {
             priority: column.priority,
             json_path: column.json_path,
         };
+
         rpc::Kind {
             api_version: self.api_version(version),
             resource: format!("{}.{}.{}", names.plural, version.name, self.group),

@@ -2,8 +2,8 @@
 //! nodes both check these, since a server of an older release admits such a pod.
 use crate::{
     Meta,
-    json::FieldValue,
     runtime_class::{DORMANT_HANDLER, HANDLER_ANNOTATION},
+    views::{Container, ContainerPort, PodSpec},
 };
 use pod_model::well_known;
 use serde_json::Value;
@@ -37,38 +37,60 @@ pub fn has_handler(pod: &Meta) -> bool {
 pub fn refusals(spec: &Value, has_annotation: impl Fn(&str) -> bool) -> Vec<Refusal> {
     let mut found = Vec::new();
     let mut refuse = |field: String, why| found.push(Refusal { field, why });
-    let container = &spec["containers"][0];
+    let pod = PodSpec::new(spec);
+    let container = Container::new(&pod.containers().json()[0]);
+
+    // These are read as JSON, so that a value of the wrong type is refused, too.
     for (field, value, why) in [
-        ("containers[1]", &spec["containers"][1], ONE_CONTAINER),
-        ("initContainers", &spec["initContainers"][0], ONE_CONTAINER),
-        ("ephemeralContainers", &spec["ephemeralContainers"][0], ONE_CONTAINER),
-        ("hostNetwork", &spec["hostNetwork"], SHARED_NETWORK),
+        ("containers[1]", &pod.containers().json()[1], ONE_CONTAINER),
+        ("initContainers", &pod.init_containers().json()[0], ONE_CONTAINER),
+        (
+            "ephemeralContainers",
+            &pod.ephemeral_containers().json()[0],
+            ONE_CONTAINER,
+        ),
+        ("hostNetwork", &spec[PodSpec::HOST_NETWORK], SHARED_NETWORK),
         (
             "securityContext.sysctls",
-            &spec["securityContext"]["sysctls"][0],
+            &pod.security_context().sysctls().json()[0],
             SHARED_NETWORK,
         ),
-        ("hostUsers", &Value::Bool(spec["hostUsers"] == false), SHARED_NETWORK),
-        ("hostPID", &spec["hostPID"], NO_PROCESS),
-        ("hostIPC", &spec["hostIPC"], NO_PROCESS),
-        ("shareProcessNamespace", &spec["shareProcessNamespace"], NO_PROCESS),
-        ("containers[0].stdin", &container["stdin"], NO_PROCESS),
-        ("containers[0].tty", &container["tty"], NO_PROCESS),
+        (
+            "hostUsers",
+            &Value::Bool(pod.host_users() == Some(false)),
+            SHARED_NETWORK,
+        ),
+        ("hostPID", &spec[PodSpec::HOST_PID], NO_PROCESS),
+        ("hostIPC", &spec[PodSpec::HOST_IPC], NO_PROCESS),
+        (
+            "shareProcessNamespace",
+            &spec[PodSpec::SHARE_PROCESS_NAMESPACE],
+            NO_PROCESS,
+        ),
+        ("containers[0].stdin", &container.json()[Container::STDIN], NO_PROCESS),
+        ("containers[0].tty", &container.json()[Container::TTY], NO_PROCESS),
     ] {
         if !matches!(value, Value::Null | Value::Bool(false)) {
             refuse(format!("spec.{field}"), why);
         }
     }
-    for (index, port) in container["ports"].indexed() {
-        if !matches!(port["protocol"].text(), "" | "TCP") {
+
+    for (index, port) in container.ports().iter().enumerate() {
+        if port.protocol() != ContainerPort::PROTOCOL_TCP {
             refuse(format!("spec.containers[0].ports[{index}]"), "serves only TCP");
         }
     }
-    for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
-        if container[probe]["exec"].is_object() {
-            refuse(format!("spec.containers[0].{probe}.exec"), "runs no programs");
+
+    for (field, probe) in [
+        (Container::STARTUP_PROBE, container.startup_probe()),
+        (Container::LIVENESS_PROBE, container.liveness_probe()),
+        (Container::READINESS_PROBE, container.readiness_probe()),
+    ] {
+        if probe.exec().json().is_object() {
+            refuse(format!("spec.containers[0].{field}.exec"), "runs no programs");
         }
     }
+
     for name in BANDWIDTH_ANNOTATIONS.into_iter().filter(|name| has_annotation(name)) {
         refuse(format!("metadata.annotations[{name}]"), SHARED_NETWORK);
     }

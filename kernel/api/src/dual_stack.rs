@@ -4,6 +4,7 @@ use crate::{
     Object,
     json::FieldValue,
     ranges::{self, IpNet, Ipv4Net, Ipv6Net},
+    views::NodeSpec,
 };
 use serde_json::Value;
 use std::{
@@ -195,14 +196,17 @@ impl Kind {
             IpNet::V4(_) => ("IPv4", &self.v4),
             IpNet::V6(_) => ("IPv6", &self.v6),
         };
+
         if !prefixes.contains(&range.prefix_len()) {
-            let (least, most) = (prefixes.start(), prefixes.end());
+            let least = prefixes.start();
+            let most = prefixes.end();
             let what = if range.prefix_len() > *most { "small" } else { "large" };
             return Err(self.unfit(
                 text,
                 format!("is too {what}: expected a range of {family} of /{least} to /{most}, as in {example}"),
             ));
         }
+
         let right = range.trunc();
         if right != range {
             return Err(self.unfit(text, format!("has bits after its prefix: did you mean {right}?")));
@@ -232,9 +236,10 @@ pub fn of_node(text: &str) -> Result<DualStackRange, RangeError> {
 
 /// Returns the pod ranges in the spec of a Node or a Member, separated by commas. Empty if it has none.
 pub fn text_of_node(spec: &Value) -> String {
-    let all = Vec::from_iter(spec["podCIDRs"].strings());
+    let spec = NodeSpec::new(spec);
+    let all = Vec::from_iter(spec.pod_cidrs().json().strings());
     if all.is_empty() {
-        spec["podCIDR"].text().to_owned()
+        spec.pod_cidr().to_owned()
     } else {
         all.join(",")
     }
@@ -260,6 +265,7 @@ impl ClusterRanges {
             "" => usual.services,
             services => SERVICES.read(services)?,
         };
+
         if pods.is_dual() != services.is_dual() {
             let (with, without, flag, example) = if pods.is_dual() {
                 (PODS.name, SERVICES.name, "--service-cidr", SERVICES.example)
@@ -273,6 +279,7 @@ impl ClusterRanges {
                 example,
             });
         }
+
         if let Some((one, other)) = pods.clash(services) {
             return Err(RangeError::Overlap(one, other));
         }
@@ -309,6 +316,7 @@ impl ClusterRanges {
             while taken.next_if(|other| other.broadcast() < range.network()).is_some() {}
             taken.peek().is_none_or(|other| !ranges::overlap(range, *other))
         };
+
         let mut all = self.pods.v4.subnets(prefix_for(pods)).ok()?;
         let v4 = all.find(|range| is_free((*range).into()))?;
         let v6 = match self.pods.v6 {
@@ -333,6 +341,7 @@ impl ClusterRanges {
                 ),
             ));
         }
+
         match (self.is_dual(), node.is_dual()) {
             (true, false) => Err(NODE.unfit(
                 node,

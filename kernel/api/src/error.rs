@@ -72,7 +72,8 @@ pub struct Cause {
 
 impl Cause {
     pub fn new(field: impl Into<String>, message: impl Into<String>) -> Self {
-        let (field, message) = (field.into(), message.into());
+        let field = field.into();
+        let message = message.into();
         Cause { field, message }
     }
 }

@@ -1,5 +1,9 @@
 //! The Secrets and ConfigMaps that objects name for the nodes' proxies. Servers and nodes both limit reads by them.
-use crate::{Key, Object, json::FieldValue};
+use crate::{
+    Key, Object,
+    json::FieldValue,
+    views::{IngressSpec, IngressTLS},
+};
 use serde_json::Value;
 
 pub const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
@@ -34,22 +38,28 @@ pub fn is_of_gateway_api(resource: &str) -> bool {
 pub fn of(key: &Key, object: &Object) -> Vec<(Key, Content)> {
     let spec = object.field_value("spec");
     if key.resource == INGRESSES {
-        return of_ingress(&key.namespace, object, &spec);
+        return of_ingress(&key.namespace, object, IngressSpec::new(&spec));
     }
+    of_gateway_api(&key.namespace, &spec)
+}
+
+fn of_gateway_api(namespace: &str, spec: &Value) -> Vec<(Key, Content)> {
     let listeners = spec["listeners"].items().iter();
     let certificates = listeners.flat_map(|listener| listener["tls"]["certificateRefs"].items());
     let certificates = certificates.chain([&spec["tls"]["backend"]["clientCertificateRef"]]);
+
     let frontend = &spec["tls"]["frontend"];
     let of_ports = frontend["perPort"].items().iter().map(|port| &port["tls"]);
-    let validating = of_ports.chain([&frontend["default"], &spec]);
+    let validating = of_ports.chain([&frontend["default"], spec]);
     let authorities = validating.flat_map(|tls| tls["validation"]["caCertificateRefs"].items());
+
     let resolve = |named: &Value, content| {
         let resource = match (named["group"].text(), named["kind"].text()) {
             ("", "" | "Secret") => "secrets",
             ("", "ConfigMap") => "configmaps",
             _ => return None,
         };
-        let namespace = named["namespace"].as_str().unwrap_or(&key.namespace);
+        let namespace = named["namespace"].as_str().unwrap_or(namespace);
         Some((Key::new(resource, namespace, named["name"].as_str()?), content))
     };
     let authorities = authorities.filter_map(|named| resolve(named, Content::Authority));
@@ -59,7 +69,7 @@ pub fn of(key: &Key, object: &Object) -> Vec<(Key, Content)> {
         .collect()
 }
 
-fn of_ingress(namespace: &str, ingress: &Object, spec: &Value) -> Vec<(Key, Content)> {
+fn of_ingress(namespace: &str, ingress: &Object, spec: IngressSpec<'_>) -> Vec<(Key, Content)> {
     let annotation = |name: &str| {
         let key = format!("nginx.ingress.kubernetes.io/{name}");
         ingress.metadata.annotations.get(&key).map(|value| value.trim())
@@ -76,11 +86,16 @@ fn of_ingress(namespace: &str, ingress: &Object, spec: &Value) -> Vec<(Key, Cont
         (annotation("proxy-ssl-secret"), Content::Authority),
         (annotation("proxy-ssl-secret"), Content::Certificate),
     ];
+
     let annotated = annotated.into_iter().filter_map(|(text, content)| {
         let (namespace, name) = text?.split_once('/').unwrap_or((namespace, text?));
         Some((Key::new("secrets", namespace, name), content))
     });
-    let names = spec["tls"].items().iter().filter_map(|tls| tls["secretName"].as_str());
+
+    let names = spec
+        .tls()
+        .iter()
+        .filter_map(|tls| tls.json()[IngressTLS::SECRET_NAME].as_str());
     let certificates = names.map(|name| (Key::new("secrets", namespace, name), Content::Certificate));
     certificates.chain(annotated).collect()
 }

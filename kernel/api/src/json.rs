@@ -8,7 +8,8 @@ use std::sync::Arc;
 /// would then get different values from the same text.
 const RESERVED_KEY: &str = "$serde_json::private::RawValue";
 
-/// Reads a value as a type: `pod["spec"]["nodeName"].text()`. One that is absent, or has another type, reads as empty.
+/// Reads a value that has no [view](crate::views), such as a field of a custom resource. One that is absent, or has another
+/// type, reads as empty.
 pub trait FieldValue {
     fn text(&self) -> &str;
     fn number(&self) -> i64;
@@ -177,7 +178,9 @@ struct Quoted<'a> {
 impl<'a> Quoted<'a> {
     /// Reads the string whose opening quote is the first byte.
     fn at(json: &'a [u8]) -> Self {
-        let (mut end, mut has_escapes, mut has_optional_escapes) = (1, false, false);
+        let mut end = 1;
+        let mut has_escapes = false;
+        let mut has_optional_escapes = false;
         while let Some(rest) = json.get(end..) {
             end += memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len());
             if json.get(end) != Some(&b'\\') {

@@ -182,6 +182,7 @@ impl Write {
         let missing = |what| ApiError::bad_request(format!("a write has no {what}"));
         let patch =
             |json: &[u8]| value(json).map_err(|e| ApiError::bad_request(format!("the patch is not valid JSON: {e}")));
+
         let operation = match write.operation.as_ref().ok_or_else(|| missing("operation"))? {
             Message::Create(json) => Operation::Create(object(json)?),
             Message::Replace(json) => Operation::Replace(object(json)?),
@@ -199,6 +200,7 @@ impl Write {
                 policy: binding.policy.clone(),
             }),
         };
+
         let key = write.key.as_ref().ok_or_else(|| missing("key"))?.into();
         Ok(Write {
             key,

@@ -38,7 +38,8 @@ pub fn entries(map: Option<&BTreeMap<String, Quantity>>) -> impl Iterator<Item =
 
 /// Returns a container's requests. Without a request the limit counts, as in Kubernetes.
 pub fn container_requests(container: &Container) -> BTreeMap<&str, &str> {
-    let (mut both, resources) = (BTreeMap::new(), container.resources.as_ref());
+    let mut both = BTreeMap::new();
+    let resources = container.resources.as_ref();
     both.extend(entries(list(resources, "limits")).chain(entries(list(resources, "requests"))));
     both
 }

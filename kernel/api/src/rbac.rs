@@ -1,5 +1,5 @@
 //! Role-based access control: the content of roles and bindings, and which actions a rule allows.
-use crate::{ApiError, Key, Object, meta::null_as_default};
+use crate::{ApiError, Key, Object, meta::null_as_default, views};
 use serde::{Deserialize, Serialize};
 
 pub const GROUP: &str = "rbac.authorization.k8s.io";
@@ -160,7 +160,7 @@ fn names_resource(known: &str, action: &ResourceAction<'_>) -> bool {
 /// # Errors
 /// `Invalid` if they have the wrong types.
 pub fn rules_of(role: &Object) -> Result<Vec<Rule>, ApiError> {
-    role.field("rules")
+    role.field(views::Role::RULES.name)
 }
 
 /// A user or a group. A ServiceAccount is the user [`crate::service_account::user`].
@@ -186,7 +186,7 @@ struct Reference {
 /// # Errors
 /// `Invalid` if `roleRef` has the wrong types.
 pub fn role_of(key: &Key, binding: &Object) -> Result<Key, ApiError> {
-    let role: Reference = binding.field("roleRef")?;
+    let role: Reference = binding.field(views::RoleBinding::ROLE_REF.name)?;
     Ok(match role.kind.as_str() {
         "ClusterRole" => Key::new(CLUSTER_ROLES, "", &role.name),
         _ => Key::new(ROLES, &key.namespace, &role.name),
@@ -205,7 +205,7 @@ pub fn subjects_of(key: &Key, binding: &Object) -> Vec<Subject> {
         ("ServiceAccount", namespace) => Some(Subject::User(crate::service_account::user(namespace, &subject.name))),
         _ => None,
     };
-    let subjects: Vec<Reference> = binding.field("subjects").unwrap_or_default();
+    let subjects: Vec<Reference> = binding.field(views::RoleBinding::SUBJECTS.name).unwrap_or_default();
     subjects.into_iter().filter_map(subject).collect()
 }
 

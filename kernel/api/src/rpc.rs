@@ -241,12 +241,14 @@ impl From<tonic::Status> for ApiError {
     fn from(status: tonic::Status) -> Self {
         use prost::Message;
         use tonic::Code;
+
         if !status.details().is_empty()
             && let Ok(failure) = Failure::decode(status.details())
             && !failure.reason.is_empty()
         {
             return ApiError::from(&failure);
         }
+
         let reason = match status.code() {
             Code::NotFound => Reason::NotFound,
             Code::AlreadyExists => Reason::AlreadyExists,
@@ -260,6 +262,7 @@ impl From<tonic::Status> for ApiError {
             Code::DeadlineExceeded => Reason::Timeout,
             _ => Reason::Internal,
         };
+
         // The status of a broken connection says only "transport error".
         let causes = std::iter::successors(std::error::Error::source(&status), |cause| (*cause).source());
         match causes.last().map(ToString::to_string) {

@@ -17,7 +17,8 @@ pub const LEVEL_HEADER: &str = "sampan-feature-level";
 /// Returns the `containerRuntimeVersion` of this build's nodes. It has the level, because every agent overwrites this field: an
 /// annotation would outlast a downgrade.
 pub fn runtime_version() -> String {
-    let (version, level) = (crate::version::NUMBER, crate::FEATURE_LEVEL);
+    let version = crate::version::NUMBER;
+    let level = crate::FEATURE_LEVEL;
     format!("{RUNTIME_PREFIX}{version}{LEVEL_INFIX}{level}")
 }
 

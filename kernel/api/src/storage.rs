@@ -1,6 +1,14 @@
 //! Names by which servers, nodes and the controller `volume-binder` work together on volumes. `docs/internals/storage.md` has the
 //! steps.
-use crate::{Key, Object, json::FieldValue, quantity};
+use crate::{
+    Key, Object,
+    json::FieldValue,
+    quantity,
+    views::{
+        List, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec, PersistentVolumeStatus, Pod, PodSpec,
+        StorageClass, Volume,
+    },
+};
 use pod_model::well_known;
 use serde_json::Value;
 
@@ -71,8 +79,10 @@ impl PodClaim {
         if !pod.may_mention("spec", "claimName") && !pod.may_mention("spec", "volumeClaimTemplate") {
             return Vec::new();
         }
+
+        let spec = pod.field_value("spec");
         Self::among(
-            &pod.field_value("spec")["volumes"],
+            PodSpec::new(&spec).volumes().json(),
             &pod.metadata.namespace,
             &pod.metadata.name,
         )
@@ -80,23 +90,25 @@ impl PodClaim {
 
     /// Returns the claims among the `volumes` of the pod with this name.
     pub fn among(volumes: &Value, namespace: &str, pod: &str) -> Vec<Self> {
-        let claim = |volume: &Value| {
-            let (name, source) = (volume["name"].as_str()?, &volume["persistentVolumeClaim"]);
-            let ephemeral = volume["ephemeral"].is_object();
+        let claim = |volume: Volume<'_>| {
+            let name = volume.json()[Volume::NAME].as_str()?;
+            let source = volume.persistent_volume_claim();
+            let ephemeral = volume.ephemeral().json().is_object();
             let claim = if ephemeral {
                 &format!("{pod}-{name}")
             } else {
-                source["claimName"].as_str()?
+                source.json()[PersistentVolumeClaimVolumeSource::CLAIM_NAME].as_str()?
             };
+
             let (namespace, claim) = pod_model::claims::locate(namespace, claim);
             Some(PodClaim {
                 volume: name.to_owned(),
                 key: Key::new(CLAIMS, namespace, claim),
                 ephemeral,
-                read_only: source["readOnly"] == true,
+                read_only: source.read_only(),
             })
         };
-        volumes.items().iter().filter_map(claim).collect()
+        List::new(volumes).iter().filter_map(claim).collect()
     }
 
     /// Returns whether the pod with this uid may use the claim that has this key.
@@ -117,29 +129,39 @@ pub fn bytes(resources: &Value) -> Option<u64> {
 /// Returns the node that a volume is moving to. Deleting the volume cancels its move.
 pub fn move_target(volume: &Object) -> Option<&str> {
     let meta = &volume.metadata;
-    let (target, node) = (meta.annotations.get(MOVE_TO)?, meta.labels.get(NODE_LABEL)?);
+    let target = meta.annotations.get(MOVE_TO)?;
+    let node = meta.labels.get(NODE_LABEL)?;
     (target != node && meta.deletion_timestamp.is_none()).then_some(target)
 }
 
 /// Returns whether a pod has a node and has not finished, and so may have its volumes mounted.
 pub fn holds_volumes(pod: &Value) -> bool {
-    pod["spec"]["nodeName"].as_str().is_some_and(|node| !node.is_empty())
-        && !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"))
+    let pod = Pod::new(pod);
+    !pod.spec().node_name().is_empty() && !matches!(pod.status().phase(), "Succeeded" | "Failed")
 }
 
 /// Returns the access modes in the spec of a claim or volume.
 pub fn access_modes(spec: &Value) -> Vec<&str> {
-    spec["accessModes"].strings().collect()
+    PersistentVolumeSpec::new(spec)
+        .access_modes()
+        .json()
+        .strings()
+        .collect()
 }
 
 /// Returns whether a volume is that of a storage plugin. One with `csi` and without a node is that of a CSI driver.
 pub fn has_driver(volume: &Object) -> bool {
-    volume.metadata.labels.contains_key(NODE_LABEL) && volume.field_value("spec")["csi"].is_object()
+    volume.metadata.labels.contains_key(NODE_LABEL)
+        && PersistentVolumeSpec::new(&volume.field_value("spec"))
+            .csi()
+            .json()
+            .is_object()
 }
 
 /// Returns whether a volume's data is on a file server.
 pub fn is_remote(volume: &Object) -> bool {
-    volume.field_value("status")["data"]["remote"] == true
+    let status = volume.field_value("status");
+    PersistentVolumeStatus::new(&status).data().remote() == Some(true)
 }
 
 /// The room of a node for a new volume of one class.
@@ -172,11 +194,15 @@ pub struct Topology {
 
 impl Topology {
     pub fn of_volume(volume: &Object) -> Self {
-        let terms = &volume.field_value("spec")["nodeAffinity"]["required"]["nodeSelectorTerms"];
+        let spec = volume.field_value("spec");
+        let terms = PersistentVolumeSpec::new(&spec)
+            .node_affinity()
+            .required()
+            .node_selector_terms();
         let node = volume.metadata.labels.get(NODE_LABEL);
         Topology {
             node: node.filter(|_| !is_remote(volume)).cloned(),
-            terms: terms.as_array().cloned().unwrap_or_default(),
+            terms: terms.as_slice().to_vec(),
         }
     }
 
@@ -184,7 +210,7 @@ impl Topology {
     pub fn of_class(class: &Object) -> Self {
         Topology {
             node: None,
-            terms: class.field("allowedTopologies").unwrap_or_default(),
+            terms: class.field(StorageClass::ALLOWED_TOPOLOGIES.name).unwrap_or_default(),
         }
     }
 

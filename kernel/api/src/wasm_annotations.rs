@@ -116,7 +116,8 @@ impl WasmSettings {
             KEY_VALUE_SECRET => {
                 // The message leaves the value out, which may be the URL itself.
                 let (name, key) = secret(text).ok_or("expected a Secret as NAME or NAME/KEY")?;
-                let (name, key) = (name.to_owned(), key.to_owned());
+                let name = name.to_owned();
+                let key = key.to_owned();
                 self.key_value = Some(KeyValueSource::Secret { name, key });
             }
             SQLITE_VOLUME => self.sqlite_volume = Some(text.to_owned()),

@@ -13,6 +13,7 @@ const MAX_TEXT: usize = 64 << 20;
 pub fn encode(uid: &str, base: &[u8], text: &[u8]) -> Vec<u8> {
     let mut patch = uid_digest::hash(uid).to_le_bytes().to_vec();
     patch.extend(crc32fast::hash(base).to_le_bytes());
+
     let bits = (base.len() + 1).next_power_of_two().ilog2() + 1;
     let slot = |bytes: &[u8]| {
         let word = u64::from_le_bytes(*bytes.first_chunk::<MIN_COPY>()?);
@@ -25,8 +26,11 @@ pub fn encode(uid: &str, base: &[u8], text: &[u8]) -> Vec<u8> {
             offsets[slot] = offset;
         }
     }
+
     // `aligned` is the offset in `base` that corresponds to `written` if only a value has changed.
-    let (mut written, mut aligned, mut at) = (0, 0, 0);
+    let mut written = 0;
+    let mut aligned = 0;
+    let mut at = 0;
     while let Some(found) = slot(&text[at..]).map(|slot| offsets[slot]) {
         let equal = |offset: usize| {
             let rest = base.get(offset..).unwrap_or_default();
@@ -37,10 +41,12 @@ pub fn encode(uid: &str, base: &[u8], text: &[u8]) -> Vec<u8> {
             at += 1;
             continue;
         }
+
         push(&mut patch, &text[written..at], length, offset);
         at += length;
         (written, aligned) = (at, offset + length);
     }
+
     if written < text.len() {
         push(&mut patch, &text[written..], 0, 0);
     }
@@ -70,7 +76,8 @@ pub fn apply(base: &[u8], patch: &[u8]) -> Option<Vec<u8>> {
     while !rest.is_empty() {
         let count = number(&mut rest)?;
         text.extend_from_slice(rest.split_off(..count)?);
-        let (length, offset) = (number(&mut rest)?, number(&mut rest)?);
+        let length = number(&mut rest)?;
+        let offset = number(&mut rest)?;
         text.extend_from_slice(base.get(offset..)?.get(..length)?);
         if text.len() > MAX_TEXT {
             return None;

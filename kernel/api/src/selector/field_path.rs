@@ -6,7 +6,8 @@ use serde_json::Value;
 /// the path stands for its items. Strings are given without quotes, anything else as JSON. An object without the field
 /// has one empty value. Of the metadata, only `uid`, `deletionTimestamp` and `annotations.NAME` are read.
 pub fn values_at(object: &Object, path: &str) -> Vec<String> {
-    let (meta, mut values) = (&object.metadata, Vec::new());
+    let meta = &object.metadata;
+    let mut values = Vec::new();
     match path.split_once('.').unwrap_or((path, "")) {
         ("metadata", "uid") => values.push(meta.uid.clone()),
         ("metadata", "deletionTimestamp") => collect(&serde_json::json!(meta.deletion_timestamp), "", &mut values),

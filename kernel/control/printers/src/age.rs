@@ -1,5 +1,5 @@
 //! Durations and times in kubectl's format: `5s`, `2m3s`, `3d4h`.
-use crate::json::text;
+use crate::json::metadata;
 use sampan_api::duration::{DAY, MILLISECOND, take_term};
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ impl Moment {
 
     /// Returns the age of an object.
     pub fn age(self, object: &Value) -> String {
-        self.since(text(object, "/metadata/creationTimestamp"))
+        self.since(metadata(object).creation_timestamp().unwrap_or_default())
     }
 
     /// Returns the seconds since a timestamp in RFC 3339, or `None` if it is malformed.
@@ -46,7 +46,9 @@ pub fn human(seconds: i64) -> String {
         0 => format!("{value}{unit}"),
         rest => format!("{value}{unit}{rest}{small}"),
     };
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86_400;
     match seconds {
         ..-1 => "<invalid>".to_owned(),
         -1 => "0s".to_owned(),

@@ -1,5 +1,10 @@
 //! Reads fields of objects in JSON by pointer. A missing field reads as empty.
-use sampan_api::{KindInfo, json::FieldValue, pod_model::conditions};
+use sampan_api::{
+    KindInfo,
+    json::FieldValue,
+    pod_model::conditions,
+    views::{Condition, ObjectMeta, Pod},
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -12,6 +17,11 @@ pub fn typed(kind: &KindInfo) -> String {
 }
 
 static NULL: Value = Value::Null;
+
+/// Returns the metadata of an object of any kind.
+pub fn metadata(object: &Value) -> ObjectMeta<'_> {
+    Pod::new(object).metadata()
+}
 
 /// Returns the value at a JSON pointer, or null.
 pub fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
@@ -65,10 +75,10 @@ pub fn plain(value: &Value) -> String {
 
 /// Returns the condition of that type in `status.conditions`, or null.
 pub fn condition<'a>(value: &'a Value, name: &str) -> &'a Value {
-    conditions::find(&value["status"], name).unwrap_or(&NULL)
+    conditions::find(&value[Pod::STATUS], name).unwrap_or(&NULL)
 }
 
 /// Reports whether the condition of that type is `True`.
 pub fn is_true(value: &Value, name: &str) -> bool {
-    condition(value, name)["status"] == "True"
+    Condition::new(condition(value, name)).status() == "True"
 }

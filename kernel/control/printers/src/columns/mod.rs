@@ -7,8 +7,9 @@ pub use fields::{Chosen, Fields, WHOLE};
 
 use crate::{
     Moment,
-    json::{entries, is_true, list, plain, text},
+    json::{is_true, metadata, plain},
 };
+use sampan_api::{json::FieldValue, views::LabelSelector};
 use serde_json::Value;
 
 /// A column, and the function that formats its cells.
@@ -31,9 +32,11 @@ pub const fn wide(name: &'static str, cell: fn(&Value, Moment) -> String) -> Col
     Column { name, wide: true, cell }
 }
 
-pub const NAME: Column = standard("NAME", |o, _| text(o, "/metadata/name").to_owned());
+pub const NAME: Column = standard("NAME", |o, _| metadata(o).name().to_owned());
 pub const AGE: Column = standard("AGE", |o, now| now.age(o));
-pub const CREATED_AT: Column = standard("CREATED AT", |o, _| text(o, "/metadata/creationTimestamp").to_owned());
+pub const CREATED_AT: Column = standard("CREATED AT", |o, _| {
+    metadata(o).creation_timestamp().unwrap_or_default().to_owned()
+});
 
 /// Maximum number of hosts, endpoints and ports in a cell.
 pub const SHOWN: usize = 3;
@@ -63,7 +66,8 @@ pub fn or_none(text: &str) -> String {
 
 /// Formats labels as `a=1,b=2`, or `<none>`.
 pub fn joined(labels: &Value) -> String {
-    let pairs: Vec<String> = entries(labels, "")
+    let pairs: Vec<String> = labels
+        .entries()
         .map(|(key, value)| format!("{key}={}", plain(value)))
         .collect();
     or_none(&pairs.join(","))
@@ -71,11 +75,14 @@ pub fn joined(labels: &Value) -> String {
 
 /// Formats a label selector in the syntax of `-l`.
 pub fn selector(selector: &Value) -> String {
-    let equal = entries(selector, "/matchLabels").map(|(key, value)| format!("{key}={}", plain(value)));
-    let expressions = list(selector, "/matchExpressions").iter().map(|expression| {
-        let key = text(expression, "/key");
-        let values: Vec<_> = list(expression, "/values").iter().map(plain).collect();
-        match text(expression, "/operator") {
+    let selector = LabelSelector::new(selector);
+    let labels = selector.match_labels().json().entries();
+    let equal = labels.map(|(key, value)| format!("{key}={}", plain(value)));
+
+    let expressions = selector.match_expressions().iter().map(|expression| {
+        let key = expression.key();
+        let values: Vec<_> = expression.values().as_slice().iter().map(plain).collect();
+        match expression.operator() {
             "In" => format!("{key} in ({})", values.join(",")),
             "NotIn" => format!("{key} notin ({})", values.join(",")),
             "DoesNotExist" => format!("!{key}"),

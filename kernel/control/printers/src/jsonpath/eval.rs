@@ -71,7 +71,8 @@ fn slice(value: &Value, from: Option<i64>, to: Option<i64>, step: i64) -> Vec<&V
     let items = value.items();
     let length = items.len() as i64;
     let place = |at: i64| if at < 0 { (at + length).max(0) } else { at.min(length) };
-    let (from, to) = (place(from.unwrap_or(0)), place(to.unwrap_or(length)));
+    let from = place(from.unwrap_or(0));
+    let to = place(to.unwrap_or(length));
     let range = usize::try_from(from).unwrap_or(0)..usize::try_from(to).unwrap_or(0);
     let step = usize::try_from(step).unwrap_or(1).max(1);
     items.get(range).unwrap_or_default().iter().step_by(step).collect()

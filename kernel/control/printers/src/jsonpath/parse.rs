@@ -118,6 +118,7 @@ impl<'a> Reader<'a> {
                 self.at += 1;
                 continue;
             }
+
             if !plain.is_empty() {
                 parts.push(Part::Text(std::mem::take(&mut plain)));
             }
@@ -132,6 +133,7 @@ impl<'a> Reader<'a> {
             }
             parts.push(self.action()?);
         }
+
         if !plain.is_empty() {
             parts.push(Part::Text(plain));
         }
@@ -181,7 +183,8 @@ impl<'a> Reader<'a> {
     }
 
     fn quoted(&mut self) -> Result<String, ParseError> {
-        let (quote, mut text) = (self.advance(), String::new());
+        let quote = self.advance();
+        let mut text = String::new();
         while let Some(c) = self.advance() {
             match c {
                 _ if Some(c) == quote => return Ok(text),
