@@ -182,6 +182,7 @@ impl<'a> Draft<'a> {
         if let Operation::Create(object) = write.operation {
             return self.create(write.key, object);
         }
+
         let stored = self.change(&write.key).now().cloned();
         let stored = stored.ok_or_else(|| ApiError::not_found(&write.key))?;
         let expect = match &write.operation {
@@ -193,6 +194,7 @@ impl<'a> Draft<'a> {
         if expect != 0 && expect != stored.metadata.resource_version {
             return Err(ApiError::conflict(&write.key, expect, stored.metadata.resource_version));
         }
+
         let key = write.key.clone();
         match write.operation {
             Operation::Create(_) => {}
@@ -223,6 +225,7 @@ impl<'a> Draft<'a> {
         if key.name.is_empty() {
             key = self.generated(&key, &object.metadata.generate_name)?;
         }
+
         if !self.check_custom_kind(&key, &object)? {
             check_kind(&key, &object)?;
         }
@@ -232,6 +235,7 @@ impl<'a> Draft<'a> {
         if !key.namespace.is_empty() {
             self.check_namespace(&key)?;
         }
+
         object.metadata.name = key.name.to_string();
         object.metadata.namespace = key.namespace.to_string();
         object.metadata.uid = names::uid(self.seed, self.revision, self.made);
@@ -243,6 +247,7 @@ impl<'a> Draft<'a> {
         if &*key.resource == "pods" && !object.fields.contains("status") {
             object.set_field("status", &serde_json::json!({"phase": "Pending"}));
         }
+
         self.generate_selector(&key, &mut object);
         self.admit(&key, &mut object)?;
         self.put(key.clone(), object)?;
@@ -304,6 +309,7 @@ impl<'a> Draft<'a> {
             let message = format!("{key} was replaced by another object: its uid is {}", kept.uid);
             return Err(ApiError::new(Reason::Conflict, message));
         }
+
         if !self.changes_version(&key, &stored, &next) {
             next.api_version.clone_from(&stored.api_version);
         }
@@ -315,10 +321,12 @@ impl<'a> Draft<'a> {
         next.metadata.deletion_timestamp = kept.deletion_timestamp;
         next.metadata.deletion_grace_period_seconds = kept.deletion_grace_period_seconds;
         next.metadata.resource_version = kept.resource_version;
+
         let has_status = self.replaces_status(&key, &stored, &next);
         if !has_status {
             next.fields.take_from(&stored.fields, "status");
         }
+
         let same = stored.fields.same(&next.fields, |name| has_status || name != "status");
         let counts_changes = &*key.resource != "events" || self.level() < u64::from(EVENT_GENERATION_LEVEL);
         next.metadata.generation = kept.generation + i64::from(!same && counts_changes);
@@ -329,6 +337,7 @@ impl<'a> Draft<'a> {
             }
             self.check_growth(&key, &stored, &next)?;
         }
+
         let ending = next.metadata.deletion_timestamp.is_some() && next.metadata.finalizers.is_empty();
         // A pod with a grace period is removed when its node reports that it has ended.
         if ending && next.metadata.deletion_grace_period_seconds.unwrap_or(0) == 0 {
@@ -362,7 +371,8 @@ fn check_kind(key: &Key, object: &Object) -> Result<(), ApiError> {
         )));
     };
     if (object.api_version.as_str(), object.kind.as_str()) != (kind.api_version, kind.kind) {
-        let (found, expected) = (&object.kind, kind.kind);
+        let found = &object.kind;
+        let expected = kind.kind;
         return Err(ApiError::bad_request(format!(
             "{key} cannot be a {} {found}: expected {} {expected}",
             object.api_version, kind.api_version
@@ -384,7 +394,8 @@ fn check_kind(key: &Key, object: &Object) -> Result<(), ApiError> {
 /// Refuses to change the node of a bound pod. Returns whether the pod gets a node.
 fn check_node(key: &Key, stored: &Object, next: &Object) -> Result<bool, ApiError> {
     let node = |pod: &Object| PodView::of(pod).map(|view| view.node).unwrap_or_default();
-    let (is, would_be) = (node(stored), node(next));
+    let is = node(stored);
+    let would_be = node(next);
     if is.is_empty() || is == would_be {
         return Ok(is != would_be);
     }

@@ -6,6 +6,7 @@ use sampan_api::{
     Key, Object,
     definition::{self, Definition, Names},
     pod_model::conditions::is_true,
+    views::CustomResourceDefinitionStatus,
 };
 use std::{
     any::Any,
@@ -31,10 +32,14 @@ impl CustomKind {
         if object.metadata.name == sampan_api::storage::SNAPSHOTS {
             return None;
         }
-        let (mut definition, status) = (Definition::of(object)?, object.field_value("status"));
-        let accepted: Names = serde_json::from_value(status["acceptedNames"].clone()).unwrap_or_default();
+
+        let mut definition = Definition::of(object)?;
+        let status = object.field_value("status");
+        let accepted = CustomResourceDefinitionStatus::new(&status).accepted_names();
+        let accepted: Names = serde_json::from_value(accepted.json().clone()).unwrap_or_default();
         let has_conflict = accepted != definition.names;
         definition.names = accepted;
+
         Some(CustomKind {
             resource: object.metadata.name.as_str().into(),
             definition,

@@ -16,6 +16,7 @@ use sampan_api::{
     dual_stack::{self, DualStackRange},
     quota::Measure,
     storage,
+    views::{ClusterStatus, ResourceQuotaSpec},
 };
 use std::{borrow::Cow, sync::Arc};
 
@@ -63,6 +64,7 @@ impl Index {
     pub fn change(&mut self, key: &Key, before: Option<&Object>, after: Option<&Object>) {
         self.own(key, before, after);
         self.grants.change(key, before, after);
+
         match &*key.resource {
             "pods" => {
                 self.count(before, after);
@@ -84,7 +86,7 @@ impl Index {
             resource if resource.ends_with(ADMISSION_GROUP) => self.admission = Arc::new(()),
             priority::CLASSES => self.index_class(before, after),
             resource if (resource, &*key.name) == claims::CLUSTER => {
-                let level = after.and_then(|cluster| cluster.field_value("status")["level"].as_u64());
+                let level = after.and_then(|cluster| cluster.field_value("status")[ClusterStatus::LEVEL].as_u64());
                 self.level = level.unwrap_or_default();
             }
             "namespaces" => match after {
@@ -131,7 +133,7 @@ impl Index {
         }
         let words = |quota: Option<&Object>| -> Vec<String> {
             let spec = quota.map(|quota| quota.field_value("spec")).unwrap_or_default();
-            let names = spec["hard"].as_object().into_iter().flat_map(|hard| hard.keys());
+            let names = ResourceQuotaSpec::new(&spec).hard().keys();
             let resources = names.filter_map(|name| Some(Measure::named(name)?.resource()));
             resources
                 .map(|resource| format!("{}/{resource}", key.namespace))
@@ -147,7 +149,8 @@ impl Index {
 
     fn own<'a>(&mut self, key: &Key, before: Option<&'a Object>, after: Option<&'a Object>) {
         let owners = |object: Option<&'a Object>| object.map_or(&[][..], |object| &object.metadata.owner_references);
-        let (old, new) = (owners(before), owners(after));
+        let old = owners(before);
+        let new = owners(after);
         if old == new {
             return;
         }

@@ -102,6 +102,7 @@ impl Log {
             entries,
             ..
         } = &mut recovered;
+
         // Terms never decrease in a log: these entries were superseded by the checkpoint, which came from a leader.
         if entries.first().is_some_and(|entry| entry.term < *term) {
             entries.clear();
@@ -114,6 +115,7 @@ impl Log {
                 });
             }
         }
+
         // The checkpoint may be newer than the last record.
         hard_state.commit = hard_state.commit.max(*index);
         if hard_state.term < *term {
@@ -126,6 +128,7 @@ impl Log {
                 last,
             });
         }
+
         let bytes = recovered.entries.iter().map(weight).sum();
         Ok(Log {
             bytes,

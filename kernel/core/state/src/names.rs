@@ -34,10 +34,8 @@ pub fn uid(cluster: u64, revision: u64, count: u64) -> String {
     let high = mix(cluster ^ mix(revision));
     let low = mix(high ^ mix(count.wrapping_add(1)));
     // The revision stays readable in the low half, so that no two of one cluster can ever be equal.
-    let (high, low) = (
-        high ^ low.rotate_left(32),
-        (revision << 16 ^ count) & 0x3fff_ffff_ffff_ffff,
-    );
+    let high = high ^ low.rotate_left(32);
+    let low = (revision << 16 ^ count) & 0x3fff_ffff_ffff_ffff;
     format!(
         "{:08x}-{:04x}-8{:03x}-{:04x}-{:012x}",
         high >> 32,

@@ -1,7 +1,7 @@
 //! An index of the claims and the VolumeAttachments of each node, so that a decision about one node reads only its own.
 use crate::lookup::Lookup;
 use imbl::OrdMap;
-use sampan_api::{Key, Object, storage::PodClaim};
+use sampan_api::{Key, Object, storage::PodClaim, views::VolumeAttachmentSpec};
 
 /// The index; cloning it is cheap.
 #[derive(Clone, Default)]
@@ -32,7 +32,10 @@ impl NodeVolumes {
     }
 
     pub fn change_attachment(&mut self, key: &Key, before: Option<&Object>, after: Option<&Object>) {
-        let node = |attachment: &Object| Some(attachment.field_value("spec")["nodeName"].as_str()?.to_owned());
+        let node = |attachment: &Object| {
+            let spec = attachment.field_value("spec");
+            spec[VolumeAttachmentSpec::NODE_NAME].as_str().map(str::to_owned)
+        };
         let [old, new] = [before, after].map(|attachment| Vec::from_iter(attachment.and_then(node)));
         self.attachments.change(key, old, new);
     }

@@ -1,5 +1,5 @@
 //! PriorityClasses, and the feature level from which on the state machine applies them to new pods.
-use sampan_api::{Key, Object};
+use sampan_api::{Key, Object, views::PriorityClass};
 
 /// The feature level from which on the state machine sets the priority of new pods, marks gated pods as such, and
 /// counts extended resources. Builds below it do not, so the replicas would diverge.
@@ -36,14 +36,17 @@ pub struct Class {
 impl Class {
     /// Reads a class, and whether it is a global default.
     pub fn of(object: &Object) -> (Self, bool) {
-        let value = object.field_value("value").as_i64().unwrap_or_default();
-        let preemption = object.field_value("preemptionPolicy");
+        let value = object
+            .field_value(PriorityClass::VALUE.name)
+            .as_i64()
+            .unwrap_or_default();
+        let preemption = object.field_value(PriorityClass::PREEMPTION_POLICY.name);
         let class = Class {
             value: i32::try_from(value).unwrap_or_default(),
             name: object.metadata.name.clone(),
             preemption: preemption.as_str().unwrap_or(PREEMPTS).to_owned(),
         };
-        (class, object.field_value("globalDefault") == true)
+        (class, object.field_value(PriorityClass::GLOBAL_DEFAULT.name) == true)
     }
 
     /// Returns a system class, which needs no object.

@@ -135,6 +135,7 @@ impl Replica {
             Log::new(recovered).map_err(|gap| ReplicaError::Log(gap.to_string()))?,
             &slog::Logger::root(slog::Discard, slog::o!()),
         )?;
+
         let mut replica = Replica {
             recorded_commit: node.store().hard_state().commit,
             commit_record_due: COMMIT_RECORD_TICKS,
@@ -150,6 +151,7 @@ impl Replica {
             heard: BTreeMap::new(),
         };
         replica.timeouts.keep(&mut replica.node);
+
         if replica.node.store().members.voters == [id] {
             // The only voter need not wait for an election timeout.
             replica.node.campaign()?;
@@ -378,6 +380,7 @@ impl Replica {
         if !self.node.has_ready() {
             return Ok(self.record_commit());
         }
+
         let mut ready = self.node.ready();
         let reads = ready.take_read_states().into_iter();
         let mut output = Output {
@@ -385,6 +388,7 @@ impl Replica {
             reads: reads.map(|read| (read.request_ctx.into(), read.index)).collect(),
             ..Output::default()
         };
+
         if !ready.snapshot().is_empty() {
             let metadata = ready.snapshot().get_metadata();
             let received = self.received.take();
@@ -395,6 +399,7 @@ impl Replica {
             self.node.mut_store().restore(metadata);
             output.took_state = true;
         }
+
         if let Some(hard_state) = ready.hs() {
             self.node.mut_store().set_hard_state(hard_state.clone());
         }
@@ -403,6 +408,7 @@ impl Replica {
         if ready.must_sync() {
             output.persist = Some(self.record(ready.entries().clone()));
         }
+
         self.ready = Some(ready);
         Ok(Some(output))
     }

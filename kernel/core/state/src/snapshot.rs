@@ -7,7 +7,9 @@ use crate::{claims::Claim, index::Index, static_blobs};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use imbl::{OrdMap, Vector};
-use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, definition, plugin, quantity::Resources};
+use sampan_api::{
+    ApiError, Key, Object, Reason, Revision, Selection, definition, plugin, quantity::Resources, views::PluginSpec,
+};
 use sha2::{Digest, Sha256};
 use std::{cmp::Ordering, collections::BTreeSet, ops::Bound, sync::Arc};
 
@@ -118,7 +120,8 @@ impl Snapshot {
     }
 
     pub(crate) fn keep_blob(&mut self, blob: Bytes) {
-        let (added, digest) = (blob.len() as u64, digest_of(&blob));
+        let added = blob.len() as u64;
+        let digest = digest_of(&blob);
         let blob = static_blobs::find(&digest).unwrap_or(blob);
         if self.blobs.insert(digest, blob).is_none() {
             self.bytes += added;
@@ -173,6 +176,7 @@ impl Snapshot {
                 || (*key.resource == *selection.resource
                     && (selection.namespace.is_empty() || *key.namespace == *selection.namespace))
         };
+
         let indexed = self.indexed_keys(selection).map(|mut keys| {
             keys.retain(|key| after.is_none_or(|after| key > after));
             keys
@@ -184,6 +188,7 @@ impl Snapshot {
             .into_iter()
             .flatten()
             .filter_map(|key| self.objects.get_key_value(&key));
+
         indexed
             .chain(scanned.into_iter().flatten())
             .filter(|(key, object)| selection.matches(key, object))
@@ -255,7 +260,7 @@ impl Snapshot {
 
     /// Returns the digests that Plugin objects name, also those of a world that this build does not know.
     pub fn plugin_digests(&self) -> BTreeSet<String> {
-        let digest = |object: &Object| Some(object.field_value("spec")["digest"].as_str()?.to_owned());
+        let digest = |object: &Object| Some(object.field_value("spec")[PluginSpec::DIGEST].as_str()?.to_owned());
         let plugins = Selection::of(plugin::RESOURCE);
         self.list(&plugins).filter_map(|(_, object)| digest(&object)).collect()
     }

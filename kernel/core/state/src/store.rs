@@ -93,6 +93,7 @@ impl Store {
         if command.now_ms > 0 {
             self.newest_ms = command.now_ms;
         }
+
         let key = &command.idempotency_key;
         if !key.is_empty()
             && let Some(results) = self.answers.lookup(key, &self.state)
@@ -102,6 +103,7 @@ impl Store {
                 events: Vec::new(),
             };
         }
+
         for blob in command.blobs {
             self.state.keep_blob(blob);
         }
@@ -112,6 +114,7 @@ impl Store {
                 self.state.forget_blob(digest);
             }
         }
+
         let before = self.state.revision;
         let mut applied = Applied::default();
         let authors = command.origins.into_iter();
@@ -124,10 +127,12 @@ impl Store {
             let result = self.commit(plan, &cause, &mut applied.events);
             applied.results.push(result);
         }
+
         if command.compact_to > 0 {
             self.state.compact(command.compact_to.min(self.state.revision));
         }
         self.state.trim_history(before);
+
         if !key.is_empty() {
             self.answers.remember(key, command.now_ms, &applied.results);
             if bounds_retention {

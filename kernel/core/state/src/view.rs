@@ -139,7 +139,8 @@ impl NodeView {
             #[serde(borrow)]
             capacity: Option<Amounts<'a>>,
         }
-        let (spec, status) = (field::<Spec>(node, "spec"), field::<Status<'_>>(node, "status"));
+        let spec = field::<Spec>(node, "spec");
+        let status = field::<Status<'_>>(node, "status");
         let amounts = status.allocatable.or(status.capacity).unwrap_or_default();
         NodeView {
             cordoned: spec.unschedulable == Some(true),
@@ -257,8 +258,10 @@ impl PodSpec<'_> {
     /// Returns the requests, and those that builds below [`SIDECARS_LEVEL`] compute: these count no sidecar beside an init
     /// container, and add each sidecar to the highest amount before it.
     fn requests(&self, unreadable: &mut Option<String>) -> Result<(ResourceList, ResourceList), ParseQuantityError> {
-        let (main, init) = (self.containers.iter().flatten(), self.init_containers.iter().flatten());
-        let (mut peak, mut before) = (Peak::default(), ResourceList::default());
+        let main = self.containers.iter().flatten();
+        let init = self.init_containers.iter().flatten();
+        let mut peak = Peak::default();
+        let mut before = ResourceList::default();
         for (role, container) in with_roles(main, init, |init| init.restart_policy.as_ref().map(|text| &*text.0)) {
             let requests = container.requests(unreadable)?;
             peak.add(role, &requests);

@@ -12,6 +12,7 @@ use crate::{
 use sampan_api::{
     ApiError, Cause, Key, Object, Reason,
     pod_model::{conditions, well_known},
+    views::{PodSpec, PodStatus},
 };
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
@@ -48,11 +49,13 @@ impl Draft<'_> {
             ApiError::invalid(format!("{key} is invalid"), vec![cause])
         })?;
         let spec = spec.unwrap_or_default();
+
         if text.contains("\"nodeName\"")
             && let Ok(node) = PodView::of(pod).map(|view| view.node)
         {
             self.copy_topology(&node, pod);
         }
+
         self.prioritize(key, pod, &spec)?;
         if spec.scheduling_gates.is_some_and(|gates| !gates.is_empty()) {
             let status = gated(super::field(key, pod, "status")?, &self.now.to_string());
@@ -87,6 +90,7 @@ impl Draft<'_> {
                 class => class,
             },
         };
+
         let (value, preemption) = match &class {
             Some(class) => (class.value, class.preemption.as_str()),
             None => (0, PREEMPTS),
@@ -103,6 +107,7 @@ impl Draft<'_> {
                  controller computed {preemption} from the given PriorityClass name"
             ));
         }
+
         let Some(class) = class else { return Ok(()) };
         let mut more = serde_json::Map::new();
         let mut give = |name: &str, known: bool, value: Value| {
@@ -111,12 +116,13 @@ impl Draft<'_> {
             }
         };
         give(
-            "preemptionPolicy",
+            PodSpec::PREEMPTION_POLICY.name,
             spec.preemption_policy.is_some(),
             class.preemption.into(),
         );
-        give("priority", spec.priority.is_some(), class.value.into());
-        give("priorityClassName", named.is_some(), class.name.into());
+        give(PodSpec::PRIORITY.name, spec.priority.is_some(), class.value.into());
+        give(PodSpec::PRIORITY_CLASS_NAME.name, named.is_some(), class.name.into());
+
         if let Some(text) = with(pod, more) {
             pod.fields.set("spec", text);
         }
@@ -178,9 +184,9 @@ fn gated(status: Value, now: &str) -> Value {
         "type": "PodScheduled", "status": "False", "reason": "SchedulingGated", "lastTransitionTime": now,
         "message": "Scheduling is blocked due to non-empty scheduling gates",
     });
-    status["conditions"] = conditions::with_last(&status, gated).into();
-    if status["phase"].is_null() {
-        status["phase"] = "Pending".into();
+    status[PodStatus::CONDITIONS] = conditions::with_last(&status, gated).into();
+    if status[PodStatus::PHASE].is_null() {
+        status[PodStatus::PHASE] = "Pending".into();
     }
     status
 }

@@ -14,6 +14,7 @@ use sampan_api::{
     ApiError, Key, Object, Reason,
     plan::{Binding, POLICY_ANNOTATION},
     pod_model::{conditions, well_known},
+    views::{PodCondition, PodSpec, PodStatus},
 };
 use serde_json::{Value, json, value::RawValue};
 use std::sync::Arc;
@@ -32,6 +33,7 @@ impl Draft<'_> {
         if &*key.resource != "pods" {
             return Err(refused("it is not a pod".to_owned()));
         }
+
         let view = PodView::of(&pod).map_err(|why| refused(format!("its spec cannot be read: {why}")))?;
         let view = view.at_level(self.level());
         if !view.node.is_empty() {
@@ -40,12 +42,14 @@ impl Draft<'_> {
         if pod.metadata.deletion_timestamp.is_some() || is_finished(&pod) {
             return Err(refused("it is terminating".to_owned()));
         }
+
         let node = self
             .node(&binding.node)
             .ok_or_else(|| refused("there is no such node".to_owned()))?;
         if node.cordoned && !(self.level() >= u64::from(CORDON_LEVEL) && tolerates_cordon(&view)) {
             return Err(refused("the node is cordoned".to_owned()));
         }
+
         let used = self.used(&binding.node);
         if let Some(why) = refusal_reason(&node, &view, &used) {
             return Err(refused(why));
@@ -55,25 +59,36 @@ impl Draft<'_> {
         {
             return Err(refused(why));
         }
+
         let spec = with_node(&pod, &binding.node, self.level());
         let spec = spec.ok_or_else(|| refused("its spec is not an object".to_owned()))?;
         pod.fields.set("spec", spec);
         self.copy_topology(&binding.node, &mut pod);
+
+        self.record_binding(&key, &mut pod, &binding.policy)?;
+        self.put(key, pod)
+    }
+
+    /// Gives a pod that was just bound its condition `PodScheduled`, and the digest of the plugin that decided.
+    fn record_binding(&self, key: &Key, pod: &mut Object, policy: &str) -> Result<(), ApiError> {
         let mut condition =
             json!({"type": "PodScheduled", "status": "True", "lastTransitionTime": self.now.to_string()});
         if self.level() < u64::from(POLICY_IN_STATUS_LEVEL) {
             pod.metadata
                 .annotations
-                .insert(POLICY_ANNOTATION.to_owned(), binding.policy.clone());
-        } else if !binding.policy.is_empty() {
-            condition["message"] = format!("{}{}", conditions::SCHEDULED_BY, binding.policy).into();
+                .insert(POLICY_ANNOTATION.to_owned(), policy.to_owned());
+        } else if !policy.is_empty() {
+            condition[PodCondition::MESSAGE] = format!("{}{policy}", conditions::SCHEDULED_BY).into();
         }
-        let mut status = scheduled(super::field(&key, &pod, "status")?, condition);
+
+        let mut status = scheduled(super::field(key, pod, "status")?, condition);
         if self.level() >= u64::from(CLEARED_NOMINATIONS_LEVEL) {
-            status.as_object_mut().map(|status| status.remove("nominatedNodeName"));
+            status
+                .as_object_mut()
+                .map(|status| status.remove(PodStatus::NOMINATED_NODE_NAME.name));
         }
         pod.set_field("status", &status);
-        self.put(key, pod)
+        Ok(())
     }
 
     /// Refuses a change of a bound pod that adds more to its requests than its node has free, at the levels at which
@@ -89,13 +104,13 @@ impl Draft<'_> {
         let Some(node) = self.node(&name).filter(|_| before != after) else {
             return Ok(());
         };
-        let (more, free) = (
-            after.usual.minus(before.usual),
-            node.has.usual.minus(self.used(&name).usual),
-        );
+
+        let more = after.usual.minus(before.usual);
+        let free = node.has.usual.minus(self.used(&name).usual);
         if more.fits(free) {
             return Ok(());
         }
+
         let message = format!(
             "{key} is forbidden: node {name} is full: the pod requests {} mCPU and {} bytes of memory more; free are {} mCPU \
              and {} bytes of memory",
@@ -119,7 +134,8 @@ impl Draft<'_> {
 
     /// Returns the requests of the pods on a node, including this plan's earlier writes.
     fn used(&self, node: &str) -> ResourceList {
-        let (mut more, mut less) = (ResourceList::default(), ResourceList::default());
+        let mut more = ResourceList::default();
+        let mut less = ResourceList::default();
         let requests = |pod: Option<&Object>| {
             let counts = pod.and_then(|pod| counts(pod, self.level()));
             let counts = counts.filter(|(on, _)| on == node);
@@ -171,7 +187,9 @@ fn refusal_reason(node: &NodeView, pod: &PodView, used: &ResourceList) -> Option
             ));
         }
     }
-    let (requests, free) = (pod.requests.usual, node.has.usual.minus(used.usual));
+
+    let requests = pod.requests.usual;
+    let free = node.has.usual.minus(used.usual);
     (!requests.fits(free)).then(|| {
         format!(
             "the node is full: the pod requests {} mCPU, {} bytes of memory and {} bytes of ephemeral storage; free are {} \
@@ -207,10 +225,11 @@ fn gate_or_extended_refusal(node: &NodeView, pod: &PodView, used: ResourceList) 
 fn with_node(pod: &Object, node: &str, level: u64) -> Option<Box<RawValue>> {
     let text = pod.fields.get("spec").map_or("{}", |raw| raw.get());
     let may_have_field = if level >= u64::from(SPELLING_LEVEL) {
-        pod.may_mention("spec", "nodeName")
+        pod.may_mention("spec", PodSpec::NODE_NAME.name)
     } else {
         text.contains("\"nodeName\"")
     };
+
     let rest = text.strip_prefix('{').filter(|_| !may_have_field);
     let text = match rest {
         Some(rest) => {
@@ -222,7 +241,7 @@ fn with_node(pod: &Object, node: &str, level: u64) -> Option<Box<RawValue>> {
             let mut spec: Value = serde_json::from_str(text).ok()?;
             match &mut spec {
                 Value::Null => spec = json!({ "nodeName": node }),
-                Value::Object(fields) => drop(fields.insert("nodeName".to_owned(), node.into())),
+                Value::Object(fields) => drop(fields.insert(PodSpec::NODE_NAME.into(), node.into())),
                 _ => return None,
             }
             spec.to_string()
@@ -234,9 +253,9 @@ fn with_node(pod: &Object, node: &str, level: u64) -> Option<Box<RawValue>> {
 /// Returns the status of a pod that was just bound.
 fn scheduled(status: Value, condition: Value) -> Value {
     let mut status = if status.is_object() { status } else { json!({}) };
-    status["conditions"] = conditions::with_last(&status, condition).into();
-    if status["phase"].is_null() {
-        status["phase"] = "Pending".into();
+    status[PodStatus::CONDITIONS] = conditions::with_last(&status, condition).into();
+    if status[PodStatus::PHASE].is_null() {
+        status[PodStatus::PHASE] = "Pending".into();
     }
     status
 }

@@ -6,6 +6,7 @@ use sampan_api::{
     ApiError, Key, Object, Reason,
     definition::{self, Definition, FINALIZER, Names},
     pod_model::conditions::is_true,
+    views::{CustomResourceDefinitionCondition, CustomResourceDefinitionStatus},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -20,50 +21,61 @@ impl Draft<'_> {
         let Some(spec) = Definition::of(object) else { return };
         let before = self.now(key).map(|before| before.field_value("status"));
         let before = before.unwrap_or_default();
+        let before = CustomResourceDefinitionStatus::new(&before);
         let given = object.field_value("status");
-        let held = serde_json::from_value(before["acceptedNames"].clone()).unwrap_or_default();
+        let given = CustomResourceDefinitionStatus::new(&given);
+
+        let held = serde_json::from_value(before.accepted_names().json().clone()).unwrap_or_default();
         let (accepted, conflict) = accept(&spec.names, held, &self.names_of_others(key, &spec.group, &spec.names));
-        let established = if conflict.is_none() || is_true(&before, "Established") {
-            let message = "the initial names have been accepted";
-            (true, "InitialNamesAccepted", message.into())
-        } else {
-            (false, "NotAccepted", "not all names are accepted".into())
-        };
-        let names = conflict.unwrap_or((true, "NoConflicts", "no conflicts found".into()));
-        let mut findings = vec![("NamesAccepted", names), ("Established", established)];
-        if object.metadata.deletion_timestamp.is_some() {
-            let finding = if object.metadata.finalizers.iter().any(|name| name == FINALIZER) {
-                let message = "CustomResource deletion is in progress";
-                (true, "InstanceDeletionInProgress", message.into())
-            } else {
-                (false, "InstanceDeletionCompleted", "removed all instances".into())
-            };
-            findings.push(("Terminating", finding));
-        }
-        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-        let (mut conditions, earlier) = (list(&given["conditions"]), list(&before["conditions"]));
-        for (name, (holds, reason, message)) in findings {
-            let status = if holds { "True" } else { "False" };
-            let same = earlier
-                .iter()
-                .find(|one| one["type"] == name && one["status"] == status);
-            let since = same.map_or_else(|| json!(self.now), |same| same["lastTransitionTime"].clone());
-            let mut condition = json!({"type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": since});
-            if self.level() >= u64::from(CONDITION_GENERATIONS_LEVEL) {
-                condition["observedGeneration"] = object.metadata.generation.into();
-            }
-            match conditions.iter_mut().find(|one| one["type"] == name) {
+
+        let mut conditions = given.conditions().as_slice().to_vec();
+        for (name, finding) in findings(object, before, conflict) {
+            let condition = self.definition_condition(name, finding, before, object.metadata.generation);
+            match conditions
+                .iter_mut()
+                .find(|one| CustomResourceDefinitionCondition::new(one).type_() == name)
+            {
                 Some(place) => *place = condition,
                 None => conditions.push(condition),
             }
         }
-        let mut versions = list(&given["storedVersions"]);
+
+        let mut versions = given.stored_versions().as_slice().to_vec();
         let storage = spec.storage().map(|version| json!(version.name));
         let new = storage.filter(|name| !versions.contains(name));
         versions.extend(new);
+
         let status = json!({"acceptedNames": accepted, "conditions": conditions, "storedVersions": versions,
             "observedGeneration": object.metadata.generation});
         object.set_field("status", &status);
+    }
+
+    /// Returns the condition of a finding. It keeps its time if it had the same status `before`.
+    fn definition_condition(
+        &self,
+        name: &str,
+        finding: Finding,
+        before: CustomResourceDefinitionStatus<'_>,
+        generation: i64,
+    ) -> Value {
+        let (holds, reason, message) = finding;
+        let status = if holds { "True" } else { "False" };
+
+        let same = before
+            .conditions()
+            .iter()
+            .find(|one| one.type_() == name && one.status() == status);
+        let since = match same {
+            Some(same) => same.json()[CustomResourceDefinitionCondition::LAST_TRANSITION_TIME].clone(),
+            None => json!(self.now),
+        };
+
+        let mut condition =
+            json!({"type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": since});
+        if self.level() >= u64::from(CONDITION_GENERATIONS_LEVEL) {
+            condition[CustomResourceDefinitionCondition::OBSERVED_GENERATION] = generation.into();
+        }
+        condition
     }
 
     /// Returns the accepted names of the other definitions in a group that may conflict with `wanted`, including this plan's
@@ -75,6 +87,7 @@ impl Draft<'_> {
                 taken.add(&kind.definition.names);
             }
         }
+
         let written = self.changes.iter();
         let written = written.filter(|(other, _)| other.resource == definition::RESOURCE && *other != key);
         for kind in written.filter_map(|(_, change)| CustomKind::of(change.now()?)) {
@@ -90,12 +103,14 @@ impl Draft<'_> {
         let Some(kind) = self.state.custom_kind(&key.resource) else {
             return Ok(false);
         };
+
         let is_ending = |definition: &Object| definition.metadata.deletion_timestamp.is_some();
         if self.now(&kind.key()).is_none_or(is_ending) {
             let message =
                 format!("{key} is forbidden: create not allowed while custom resource definition is terminating");
             return Err(ApiError::new(Reason::Forbidden, message));
         }
+
         let spec = &kind.definition;
         let fits = object.kind == spec.names.kind
             && spec.version(&object.api_version).is_some()
@@ -154,6 +169,7 @@ impl Draft<'_> {
         let Some(ending) = ending.filter(|_| self.objects_of(&key.name).next().is_none()) else {
             return;
         };
+
         let mut ending = ending.clone();
         ending.metadata.finalizers.retain(|name| name != FINALIZER);
         self.settle_definition(&key, &mut ending);
@@ -171,6 +187,33 @@ impl Draft<'_> {
         let keys = stored.take_while(is_within).chain(written.take_while(is_within));
         keys.filter(|key| self.now(key).is_some())
     }
+}
+
+/// Returns the findings about a definition, by the types of their conditions.
+fn findings(
+    definition: &Object,
+    before: CustomResourceDefinitionStatus<'_>,
+    conflict: Option<Finding>,
+) -> Vec<(&'static str, Finding)> {
+    let established = if conflict.is_none() || is_true(before.json(), "Established") {
+        let message = "the initial names have been accepted";
+        (true, "InitialNamesAccepted", message.into())
+    } else {
+        (false, "NotAccepted", "not all names are accepted".into())
+    };
+    let names = conflict.unwrap_or((true, "NoConflicts", "no conflicts found".into()));
+    let mut findings = vec![("NamesAccepted", names), ("Established", established)];
+
+    if definition.metadata.deletion_timestamp.is_some() {
+        let finding = if definition.metadata.finalizers.iter().any(|name| name == FINALIZER) {
+            let message = "CustomResource deletion is in progress";
+            (true, "InstanceDeletionInProgress", message.into())
+        } else {
+            (false, "InstanceDeletionCompleted", "removed all instances".into())
+        };
+        findings.push(("Terminating", finding));
+    }
+    findings
 }
 
 /// The names that are in use in a group.
@@ -199,10 +242,12 @@ fn accept(wanted: &Names, mut held: Names, taken: &Taken) -> (Names, Option<Find
         }
         !is_taken
     };
+
     let mut short_names = wanted.short_names.iter();
     if short_names.all(|name| is_free(name, &taken.resources, "ShortNamesConflict")) {
         held.short_names.clone_from(&wanted.short_names);
     }
+
     for (name, place, taken, reason) in [
         (&wanted.plural, &mut held.plural, &taken.resources, "PluralConflict"),
         (
@@ -218,6 +263,7 @@ fn accept(wanted: &Names, mut held: Names, taken: &Taken) -> (Names, Option<Find
             place.clone_from(name);
         }
     }
+
     held.categories.clone_from(&wanted.categories);
     (held, conflict)
 }

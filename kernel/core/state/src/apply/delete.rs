@@ -28,6 +28,7 @@ impl Draft<'_> {
             );
             return Err(ApiError::new(Reason::Conflict, message));
         }
+
         if deletion.final_ {
             let is_kept = &*key.resource == "pods" && !stored.metadata.finalizers.is_empty();
             if is_kept && self.level() >= u64::from(FINALIZERS_LEVEL) {
@@ -36,6 +37,7 @@ impl Draft<'_> {
             self.set(&key, None);
             return Ok(());
         }
+
         if key.resource == definition::RESOURCE {
             self.hold_definition(&key, &mut stored);
         }
@@ -49,6 +51,7 @@ impl Draft<'_> {
         {
             stored.metadata.finalizers.push(finalizer.to_owned());
         }
+
         let grace = if &*key.resource == "pods" {
             pod_grace(&stored, deletion)
         } else {
@@ -58,6 +61,7 @@ impl Draft<'_> {
             self.set(&key, None);
             return Ok(());
         }
+
         let until = Timestamp::from_millis(self.now.as_millis().saturating_add(u64::from(grace) * 1000));
         // The generation of a ConfigMap or Secret stands for its content: a new one restarts workloads.
         if stored.metadata.deletion_timestamp.is_none()
@@ -77,6 +81,7 @@ impl Draft<'_> {
     /// Marks a pod as ended while its finalizers keep it. The pod is removed with its last finalizer.
     fn end(&mut self, key: Key, mut pod: Object) -> Result<(), ApiError> {
         let now = self.now;
+
         let until = pod.metadata.deletion_timestamp.map_or(now, |known| known.min(now));
         pod.metadata.deletion_timestamp = Some(until);
         pod.metadata.deletion_grace_period_seconds = Some(0);

@@ -12,7 +12,7 @@ use crate::{
     view::holds_quota,
 };
 use quota::Quota;
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write};
+use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, views::ResourceQuotaStatus};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -56,13 +56,16 @@ impl Draft<'_> {
         if !self.has_limits {
             return Ok(());
         }
+
         if &*key.resource == QUOTAS {
             self.recount(key, object);
         }
+
         let before = self.now(key);
         if before.is_some_and(|before| counts_the_same(before, object, self.level())) {
             return Ok(());
         }
+
         let forbidden = |why: LimitViolation| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
         if matches!(&*key.resource, "pods" | CLAIMS) {
             let ranges = self.others(LIMIT_RANGES, key);
@@ -88,6 +91,7 @@ impl Draft<'_> {
                 changed.push(stored.clone().with_field("status", &quota.status()));
             }
         }
+
         for quota in changed {
             let key = Key::new(QUOTAS, &key.namespace, &quota.metadata.name);
             self.set(&key, Some(quota));
@@ -103,13 +107,16 @@ impl Draft<'_> {
             objects.extend((resource == QUOTAS).then_some(&*object));
             objects
         });
-        let (mut status, written) = (quota.status(), object.field_value("status")["hard"].clone());
+
+        let mut status = quota.status();
+        let written = object.field_value("status")[ResourceQuotaStatus::HARD].clone();
         // As in Kubernetes, such a write is stored and then undone. Only the spec limits anything.
-        let is_changed = |before: &Object| before.field_value("status")["hard"] != written;
+        let is_changed = |before: &Object| before.field_value("status")[ResourceQuotaStatus::HARD] != written;
         if written.is_object() && self.now(key).is_some_and(is_changed) && self.level() >= u64::from(QUOTA_STATUS_LEVEL)
         {
-            status["hard"] = written;
+            status[ResourceQuotaStatus::HARD] = written;
         }
+
         object.set_field("status", &status);
     }
 

@@ -3,6 +3,7 @@ use crate::view::has_pod_resources;
 use sampan_api::{
     pod_model::{self, resources::Peak},
     quantity,
+    views::{Container, PersistentVolumeClaimSpec, PodSpec, ResourceRequirements},
 };
 use serde_json::Value;
 
@@ -28,35 +29,37 @@ pub fn text(millis: i64, like: &Value) -> String {
     quantity::canonical(&text).unwrap_or(text)
 }
 
-pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+pub fn containers(pod: PodSpec<'_>) -> impl Iterator<Item = Container<'_>> {
+    pod.containers().iter().chain(pod.init_containers())
 }
 
-pub fn entries(map: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    map.as_object().into_iter().flatten()
+/// Returns an entry of the `requests` or `limits` of a container or a pod.
+pub fn amount(resources: ResourceRequirements<'_>, list: &str, name: &str) -> Option<i64> {
+    millis(&resources.json()[list][name])
 }
 
-pub fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    items(&pod["containers"]).chain(items(&pod["initContainers"]))
-}
-
-/// Returns an entry of the `requests` or `limits` of a container, or of a claim's spec.
-pub fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
-    millis(&of["resources"][list][name])
+/// As [`amount`], for a claim.
+pub fn claim_amount(claim: PersistentVolumeClaimSpec<'_>, list: &str, name: &str) -> Option<i64> {
+    millis(&claim.resources().json()[list][name])
 }
 
 /// Returns whether a pod's spec has requests or limits of its own that count at a feature level.
-pub fn has_own_amounts(pod: &Value, level: u64) -> bool {
-    has_pod_resources(level) && pod_model::pod_level::is_set(pod)
+pub fn has_own_amounts(pod: PodSpec<'_>, level: u64) -> bool {
+    has_pod_resources(level) && pod_model::pod_level::is_set(pod.json())
 }
 
 /// Returns the own amount of a pod's spec, or the highest sum over its containers that run at the same time, plus its overhead.
-pub fn pod_amount(pod: &Value, list: &str, name: &str, level: u64) -> i64 {
-    let own = amount(pod, list, name).filter(|_| has_pod_resources(level));
+pub fn pod_amount(pod: PodSpec<'_>, list: &str, name: &str, level: u64) -> i64 {
+    let own = amount(pod.resources(), list, name).filter(|_| has_pod_resources(level));
+
     let mut peak = Peak::default();
-    for (role, container) in pod_model::containers::of_json(pod) {
-        peak.add(role, &amount(container, list, name).unwrap_or(0));
+    for (role, container) in pod_model::containers::of_json(pod.json()) {
+        peak.add(
+            role,
+            &amount(Container::new(container).resources(), list, name).unwrap_or(0),
+        );
     }
-    own.unwrap_or(peak.total())
-        .saturating_add(millis(&pod["overhead"][name]).unwrap_or(0))
+
+    let overhead = pod.overhead().get(name).and_then(millis);
+    own.unwrap_or(peak.total()).saturating_add(overhead.unwrap_or(0))
 }

@@ -1,15 +1,22 @@
 //! Applies LimitRanges: the defaults of new pods, and the bounds of containers, pods and claims.
 use super::{
     LimitViolation,
-    amounts::{amount, containers, entries, has_own_amounts, items, millis, pod_amount, text},
+    amounts::{amount, claim_amount, containers, has_own_amounts, millis, pod_amount, text},
 };
 use crate::merge::merge_patch;
-use sampan_api::{Object, pod_model::pod_level};
+use sampan_api::{
+    Object,
+    pod_model::pod_level,
+    views::{Container, LimitRangeItem, LimitRangeSpec, PersistentVolumeClaimSpec, PodSpec, ResourceRequirements},
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Number of broken bounds that a refusal names.
 const MAX_NAMED: usize = 32;
+
+const REQUESTS: &str = ResourceRequirements::REQUESTS.name;
+const LIMITS: &str = ResourceRequirements::LIMITS.name;
 
 /// Completes and checks a pod or claim. An existing one is checked only if its resources change.
 ///
@@ -24,24 +31,29 @@ pub fn enforce(
     if ranges.is_empty() {
         return Ok(());
     }
-    let (mut spec, is_pod) = (object.field_value("spec"), object.kind == "Pod");
+
+    let mut spec = object.field_value("spec");
     if before.is_some_and(|before| resources(&before.field_value("spec")).eq(resources(&spec))) {
         return Ok(());
     }
-    let ranges: Vec<_> = ranges
-        .iter()
-        .map(|range| (&range.metadata.name, range.field_value("spec")))
-        .collect();
+
+    let ranges = Vec::from_iter(
+        ranges
+            .iter()
+            .map(|range| (&range.metadata.name, range.field_value("spec"))),
+    );
     let limits = || {
         ranges
             .iter()
-            .flat_map(|(name, range)| items(&range["limits"]).map(move |item| (name, item)))
+            .flat_map(|(name, range)| LimitRangeSpec::new(range).limits().iter().map(move |item| (name, item)))
     };
+
+    let is_pod = object.kind == "Pod";
     if is_pod && before.is_none() {
         for (name, item) in limits() {
             add_defaults(&mut spec, item).map_err(|why| LimitViolation(format!("{why} (LimitRange {name})")))?;
         }
-        if has_own_amounts(&spec, level)
+        if has_own_amounts(PodSpec::new(&spec), level)
             && let Some((field, why)) = pod_level::conflicts(&spec).first()
         {
             return Err(LimitViolation(format!(
@@ -50,21 +62,13 @@ pub fn enforce(
         }
         object.set_field("spec", &spec);
     }
+
     let mut broken = BTreeSet::new();
     for (name, item) in limits() {
-        let found: Vec<String> = match item["type"].as_str() {
-            Some("Container") => containers(&spec)
-                .flat_map(|one| check(item, |list, name| amount(one, list, name)))
-                .take(MAX_NAMED)
-                .collect(),
-            Some("Pod") if is_pod => check(item, |list, name| {
-                Some(pod_amount(&spec, list, name, level)).filter(|sum| *sum > 0)
-            }),
-            Some("PersistentVolumeClaim") if !is_pod => check(item, |list, name| amount(&spec, list, name)),
-            _ => Vec::new(),
-        };
+        let found = broken_bounds(item, &spec, is_pod, level);
         broken.extend(found.into_iter().map(|why| format!("{why} (LimitRange {name})")));
     }
+
     match Vec::from_iter(broken.into_iter().take(MAX_NAMED)).as_slice() {
         [] => Ok(()),
         [one] => Err(LimitViolation(one.clone())),
@@ -72,45 +76,79 @@ pub fn enforce(
     }
 }
 
-fn resources(spec: &Value) -> impl Iterator<Item = &Value> {
-    containers(spec).chain([spec]).map(|part| &part["resources"])
+fn resources(spec: &Value) -> impl Iterator<Item = ResourceRequirements<'_>> {
+    let spec = PodSpec::new(spec);
+    containers(spec).map(Container::resources).chain([spec.resources()])
 }
 
-fn add_defaults(pod: &mut Value, item: &Value) -> Result<(), LimitViolation> {
-    for field in ["containers", "initContainers"] {
-        for container in pod.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten() {
-            for (list, defaults) in [("requests", "defaultRequest"), ("limits", "default")] {
-                for (name, default) in entries(&item[defaults]) {
-                    if amount(container, list, name).is_some() {
-                        continue;
-                    }
-                    if amount(container, "requests", name) > millis(default) {
-                        let container = &container["name"];
-                        return Err(LimitViolation(format!(
-                            "container {container} requests more {name} than the default limit {default}: set a limit"
-                        )));
-                    }
-                    merge_patch(container, &json!({"resources": {list: {name: default}}}));
-                }
-            }
+fn add_defaults(pod: &mut Value, item: LimitRangeItem<'_>) -> Result<(), LimitViolation> {
+    for field in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        for container in pod
+            .get_mut(field.name)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+        {
+            add_container_defaults(container, item)?;
         }
     }
     Ok(())
 }
 
+fn add_container_defaults(container: &mut Value, item: LimitRangeItem<'_>) -> Result<(), LimitViolation> {
+    for (list, defaults) in [(REQUESTS, item.default_request()), (LIMITS, item.default())] {
+        for (name, default) in defaults.iter() {
+            let resources = Container::new(container).resources();
+            if amount(resources, list, name).is_some() {
+                continue;
+            }
+
+            if amount(resources, REQUESTS, name) > millis(default) {
+                let container = &container[Container::NAME];
+                return Err(LimitViolation(format!(
+                    "container {container} requests more {name} than the default limit {default}: set a limit"
+                )));
+            }
+
+            merge_patch(container, &json!({"resources": {list: {name: default}}}));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the bounds of an item that the spec of a pod or claim breaks.
+fn broken_bounds(item: LimitRangeItem<'_>, spec: &Value, is_pod: bool, level: u64) -> Vec<String> {
+    let pod = PodSpec::new(spec);
+    match item.type_() {
+        LimitRangeItem::TYPE_CONTAINER => containers(pod)
+            .flat_map(|one| check(item, |list, name| amount(one.resources(), list, name)))
+            .take(MAX_NAMED)
+            .collect(),
+        LimitRangeItem::TYPE_POD if is_pod => check(item, |list, name| {
+            Some(pod_amount(pod, list, name, level)).filter(|sum| *sum > 0)
+        }),
+        LimitRangeItem::TYPE_PERSISTENT_VOLUME_CLAIM if !is_pod => {
+            let claim = PersistentVolumeClaimSpec::new(spec);
+            check(item, |list, name| claim_amount(claim, list, name))
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// Returns the bounds of an item that are broken, each once. `amount` returns an entry of the `requests` or `limits`.
-fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Vec<String> {
-    let of = item["type"].as_str().unwrap_or_default();
-    let upper = if of == "PersistentVolumeClaim" {
+fn check(item: LimitRangeItem<'_>, amount: impl Fn(&str, &str) -> Option<i64>) -> Vec<String> {
+    let of = item.type_();
+    let upper = if of == LimitRangeItem::TYPE_PERSISTENT_VOLUME_CLAIM {
         "request"
     } else {
         "limit"
     };
+
     let mut broken = Vec::new();
-    for (field, word, required) in [("min", "minimum", "request"), ("max", "maximum", upper)] {
-        for (name, quantity) in entries(&item[field]) {
+    for (bounds, word, required) in [(item.min(), "minimum", "request"), (item.max(), "maximum", upper)] {
+        for (name, quantity) in bounds.iter() {
             let bound = millis(quantity).unwrap_or(0);
-            let allowed = if field == "min" { bound..=i64::MAX } else { 0..=bound };
+            let allowed = if word == "minimum" { bound..=i64::MAX } else { 0..=bound };
             broken.extend([required, "request"].into_iter().find_map(|side| {
                 let found = match amount(&format!("{side}s"), name) {
                     Some(found) if !allowed.contains(&found) => text(found, quantity),
@@ -124,8 +162,9 @@ fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Vec<String
             }));
         }
     }
-    for (name, quantity) in entries(&item["maxLimitRequestRatio"]) {
-        let [request, limit] = ["requests", "limits"].map(|list| amount(list, name).unwrap_or(0));
+
+    for (name, quantity) in item.max_limit_request_ratio().iter() {
+        let [request, limit] = [REQUESTS, LIMITS].map(|list| amount(list, name).unwrap_or(0));
         let ratio = millis(quantity).unwrap_or(0);
         if limit == 0 || i128::from(limit) * 1000 > i128::from(request) * i128::from(ratio) {
             let [ratio, limit, request] = [ratio, limit, request].map(|millis| text(millis, quantity));
