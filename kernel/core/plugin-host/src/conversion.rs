@@ -60,6 +60,7 @@ impl ConversionPlugins {
             Some(plugin) => plugin.call(call),
             None => Ok(Err(ConversionError("no plugin is active".to_owned()))),
         };
+
         let describe = |active: &Result<ConversionResult, CallError>, shadow: &Result<ConversionResult, CallError>| {
             DifferingDecision {
                 resource: resource.to_owned(),
@@ -75,6 +76,7 @@ impl ConversionPlugins {
                 ..DifferingDecision::default()
             }
         };
+
         self.answer(slot, || true, ask, describe)
             .map_err(|error| ConversionError(error.to_string()))?
     }

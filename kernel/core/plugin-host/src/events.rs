@@ -1,7 +1,11 @@
 //! Records what was done to objects and why, as Kubernetes Event objects. Callers never wait for the write.
 //!
 //! One thread writes all events. Those that arrive while it waits for the disk share the next sync.
-use sampan_api::{Key, Object, Operation, Plan, Write, kinds, time::Timestamp};
+use sampan_api::{
+    Key, Object, Operation, Plan, Write, kinds,
+    time::Timestamp,
+    views::{Event, ObjectReference},
+};
 use sampan_replica::ReplicaHandle;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -153,6 +157,7 @@ impl Writer {
             .as_ref()
             .map(|object| object.metadata.uid.clone())
             .unwrap_or_default();
+
         let namespace = match &*pending.about.namespace {
             "" => sampan_api::DEFAULT_NAMESPACE,
             namespace => namespace,
@@ -166,11 +171,15 @@ impl Writer {
         ]);
         let name = format!("{}.{mark:016x}", pending.about.name);
         let key = Key::new("events", namespace, &name);
+
         let known = self.replica.snapshot().get(&key);
-        let so_far = known.as_ref().and_then(|event| event.field_value("count").as_u64());
+        let so_far = known
+            .as_ref()
+            .and_then(|event| event.field_value(Event::COUNT.name).as_u64());
         let so_far = so_far.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
         let count = self.counts.entry(name).or_default();
         *count = so_far.max(*count).saturating_add(1);
+
         let now = Timestamp::from_millis(self.replica.now_millis());
         let operation = match known {
             Some(_) => Operation::Merge(json!({"count": *count, "lastTimestamp": now})),
@@ -179,19 +188,20 @@ impl Writer {
         Plan::from(Write::new(key, operation))
     }
 
+    fn reference(&self, about: &Key, uid: &str) -> Value {
+        let mut reference = ObjectReference::builder().name(&*about.name).uid(uid);
+        if let Some(kind) = kinds::of_resource(&about.resource) {
+            reference = reference.kind(kind.kind).api_version(kind.api_version);
+        } else if let Some(custom) = self.replica.snapshot().get(about) {
+            reference = reference.kind(&custom.kind).api_version(&custom.api_version);
+        }
+        if !about.namespace.is_empty() {
+            reference = reference.namespace(&*about.namespace);
+        }
+        reference.build()
+    }
+
     fn event(&self, key: &Key, pending: &PendingEvent, uid: &str, now: Timestamp) -> Object {
-        let kind = kinds::of_resource(&pending.about.resource);
-        let mut about = json!({"name": &*pending.about.name, "uid": uid});
-        if let Some(kind) = kind {
-            about["kind"] = kind.kind.into();
-            about["apiVersion"] = kind.api_version.into();
-        } else if let Some(custom) = self.replica.snapshot().get(&pending.about) {
-            about["kind"] = json!(custom.kind);
-            about["apiVersion"] = json!(custom.api_version);
-        }
-        if !pending.about.namespace.is_empty() {
-            about["namespace"] = Value::from(&*pending.about.namespace);
-        }
         let mut event = Object {
             api_version: "v1".to_owned(),
             kind: "Event".to_owned(),
@@ -202,15 +212,16 @@ impl Writer {
             },
             ..Object::default()
         };
-        event.set_field("involvedObject", &about);
-        event.set_field("reason", &pending.reason);
-        event.set_field("message", &pending.message);
-        event.set_field("type", pending.kind);
-        event.set_field("count", &1);
-        event.set_field("firstTimestamp", &now);
-        event.set_field("lastTimestamp", &now);
-        event.set_field("source", &json!({ "component": &*pending.component }));
-        event.set_field("reportingComponent", &*pending.component);
+
+        event.set_field(Event::INVOLVED_OBJECT.name, &self.reference(&pending.about, uid));
+        event.set_field(Event::REASON.name, &pending.reason);
+        event.set_field(Event::MESSAGE.name, &pending.message);
+        event.set_field(Event::TYPE.name, pending.kind);
+        event.set_field(Event::COUNT.name, &1);
+        event.set_field(Event::FIRST_TIMESTAMP.name, &now);
+        event.set_field(Event::LAST_TIMESTAMP.name, &now);
+        event.set_field(Event::SOURCE.name, &json!({ "component": &*pending.component }));
+        event.set_field(Event::REPORTING_COMPONENT.name, &*pending.component);
         event
     }
 }

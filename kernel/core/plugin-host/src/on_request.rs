@@ -92,7 +92,8 @@ impl<P> Slot<P> {
     /// `Internal`, as for a webhook that is down, if the active plugin cannot be loaded.
     pub fn check_loaded(&self) -> Result<(), ApiError> {
         let Some(failure) = &self.failure else { return Ok(()) };
-        let (name, why) = (&failure.name, failure.message());
+        let name = &failure.name;
+        let why = failure.message();
         Err(ApiError::internal(format!(
             "this request needs the plugin {name:?}, but {why}"
         )))
@@ -156,14 +157,18 @@ impl<P: RequestWorld> RequestPlugins<P> {
 
     /// Adopts the registry's assignments. A slot keeps its plugin while a new one is compiled, but not if that fails.
     pub fn adopt(&self, term: Option<u64>) {
-        let (before, active) = (self.slots.borrow().clone(), self.registry.active_slots(P::WORLD));
-        let (mut slots, mut deciding) = (Vec::new(), Vec::new());
+        let before = self.slots.borrow().clone();
+        let active = self.registry.active_slots(P::WORLD);
+
+        let mut slots = Vec::new();
+        let mut deciding = Vec::new();
         for slot in self.wanted_slots() {
             let assigned = self.registry.assignment(P::WORLD, &slot).borrow().clone();
             let former = before
                 .iter()
                 .flat_map(|slots| slots.iter())
                 .find(|known| known.slot == slot);
+
             let lacks_plugin = assigned.active.is_none() && (self.has_defaults || active.contains(&slot));
             let failure = lacks_plugin
                 .then(|| self.registry.load_failure(P::WORLD, &slot))
@@ -175,6 +180,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
                 slots.extend(former.cloned());
                 continue;
             }
+
             let instances = |member: LoadedPlugin, kept: Option<&Arc<Instances<P>>>| {
                 kept.filter(|kept| kept.member == member).cloned().unwrap_or_else(|| {
                     member.comparison.lock().begin();
@@ -198,6 +204,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
                 slot,
             }));
         }
+
         self.slots.send_replace(Some(slots.into()));
         if let Some(term) = term {
             deciding
@@ -269,12 +276,14 @@ impl<P: RequestWorld> RequestPlugins<P> {
             };
             (answer, side)
         };
+
         let (answer, side) = timed(slot.active.as_deref());
         if let (Err(error), Some(active)) = (&answer, &slot.active) {
             // Without a last good plugin the failing one stays active: a user who can make it fail must not be able to switch
             // it off.
             self.failed(&active.member, error, slot.has_last_good && may_roll_back());
         }
+
         if let Some((shadow, term)) = slot
             .shadow
             .as_deref()
@@ -284,7 +293,9 @@ impl<P: RequestWorld> RequestPlugins<P> {
             if let Err(error) = &other {
                 self.failed(&shadow.member, error, true);
             }
-            let (mut comparison, at_ms) = (shadow.member.comparison.lock(), self.replica.now_millis());
+
+            let mut comparison = shadow.member.comparison.lock();
+            let at_ms = self.replica.now_millis();
             let comparison = comparison.against(slot.active.as_ref().map(|active| &active.member), term, at_ms);
             comparison.sides(side, its_side);
             // The numbers only say whether the answers are the same.
@@ -306,7 +317,9 @@ impl<P: RequestWorld> RequestPlugins<P> {
                 &error.to_string(),
             );
         };
-        let (registry, member, error) = (self.registry.clone(), member.clone(), error.clone());
+        let registry = self.registry.clone();
+        let member = member.clone();
+        let error = error.clone();
         tokio::task::spawn_blocking(move || drop(registry.failed(Some(term), &member, &error)));
     }
 }

@@ -107,12 +107,14 @@ impl PolicyLoop {
                 sampan_heap::trim();
                 next_trim = Instant::now() + sampan_heap::INTERVAL;
             }
+
             // Read before the changes, so that a leader has processed everything that was committed before its term.
             let term = *leadership.borrow_and_update();
             work.sync_plugins(term);
             if !work.watched_resources().eq(changes.resources()) || work.needs_resync() {
                 return true;
             }
+
             let due = term
                 .and_then(|_| work.due())
                 .map_or(next_trim, |due| due.min(next_trim));
@@ -127,6 +129,7 @@ impl PolicyLoop {
                 LoopEvent::Gap => return true,
                 LoopEvent::Stop => return false,
             }
+
             let term = term.filter(|_| *leadership.borrow() == term);
             if term.is_some_and(|term| is_due(work) && work.decide(term)) {
                 wake_ups = IDLE_WAKE_UPS;

@@ -241,6 +241,7 @@ impl PluginRegistry {
         self.load_failures
             .lock()
             .retain(|name, _| existing.contains_key(name.as_str()));
+
         // In a new term no plugin may decide that an earlier term has rolled back, however long the others take to
         // load. But pods that name a new scheduler wait until it is loaded; those of the default scheduler are placed
         // from the start.
@@ -251,6 +252,7 @@ impl PluginRegistry {
                 self.publish(*world, slot, &specs, term);
             }
         }
+
         // Active plugins first, and schedulers before controllers: these have work waiting.
         specs.sort_by_key(|(_, spec)| (spec.mode != Mode::Active, spec.world != World::Scheduler));
         let mut failures = Vec::new();
@@ -269,6 +271,7 @@ impl PluginRegistry {
         slots
             .iter()
             .for_each(|(world, slot)| self.publish(*world, slot, &specs, term));
+
         // Standby plugins are compiled last, so that they can be activated without a delay.
         for (object, spec) in specs.iter().filter(|(_, spec)| spec.mode == Mode::Standby) {
             load(object, spec)?;
@@ -305,6 +308,7 @@ impl PluginRegistry {
                 Some((member, object.metadata.generation))
             })
         };
+
         let (active, generation) = in_mode(Mode::Active).unzip();
         let assignment = SlotAssignment {
             active: active.or_else(|| self.default_of(world, slot, specs.iter().map(|(_, spec)| spec))),
@@ -313,12 +317,14 @@ impl PluginRegistry {
             generation,
             term,
         };
+
         // Most slots are unchanged, and the check of the modes reads all plugins.
         let is_current = |sender: &watch::Sender<SlotAssignment>| *sender.borrow() == assignment;
         let is_published = self.slots.lock().get(&(world, slot.to_owned())).is_some_and(is_current);
         if is_published || modes_in_slot(world, slot, specs) != modes_in_slot(world, slot, &self.specs()) {
             return;
         }
+
         let mut slots = self.slots.lock();
         let sender = slots
             .entry((world, slot.to_owned()))

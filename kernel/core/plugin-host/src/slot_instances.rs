@@ -98,10 +98,12 @@ impl<P> SlotInstances<P> {
             ..
         } = SlotAssignment::clone(&assignment);
         drop(assignment);
+
         self.term = term;
         if is_changed {
             self.excluded.clear();
         }
+
         let mut left = None;
         for (role, wanted) in [(Role::Active, active), (Role::Shadow, shadow)] {
             let excluded = wanted.as_ref().is_some_and(|wanted| self.excluded.contains(wanted));
@@ -118,6 +120,7 @@ impl<P> SlotInstances<P> {
                 *self.at_mut(role) = running;
             }
         }
+
         self.previous = left
             .or_else(|| self.previous.take())
             .filter(|running| last_good.as_ref() == Some(&running.member));

@@ -227,7 +227,9 @@ fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
     let (header, cipher) = keys.create(ENCRYPTED)?.unzip();
     file.write_all(&header.unwrap_or_default())?;
-    let (mut number, mut writer) = (0, sampan_atomic_file::Syncing::new(&file));
+
+    let mut number = 0;
+    let mut writer = sampan_atomic_file::Syncing::new(&file);
     let mut flush = |frame: &mut Vec<u8>| {
         if let Some(cipher) = &cipher {
             cipher.seal(number, frame, 0)?;
@@ -235,6 +237,7 @@ fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
         number += 1;
         writer.write_all(frame).map(|()| frame.clear())
     };
+
     let mut frame = Vec::with_capacity(FRAME_BYTES + OVERHEAD);
     for chunk in chunks {
         let chunk = chunk?;
@@ -247,6 +250,7 @@ fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
         frame.extend_from_slice(rest);
     }
     flush(&mut frame)?;
+
     writer.flush()?;
     file.sync_all()?;
     Ok(file.stream_position()?)
@@ -307,7 +311,8 @@ impl Background {
 
     /// Starts the thread.
     pub fn start(&mut self, dir: &Path, header: Header, store: Store, keys: &EncryptionKeys) -> io::Result<()> {
-        let (dir, keys) = (dir.to_owned(), keys.clone());
+        let dir = dir.to_owned();
+        let keys = keys.clone();
         let write = move || write(&dir, &header, &store, &keys);
         self.running = Some(Builder::new().name("checkpoint".to_owned()).spawn(write)?);
         Ok(())

@@ -54,6 +54,7 @@ impl ReplicaHandle {
             );
             return Err(ApiError::bad_request(message));
         }
+
         if self.is_alone() {
             let commit = |reply| Request::Commit {
                 origins: origin::current(plans.len()),
@@ -64,6 +65,7 @@ impl ReplicaHandle {
             };
             return self.send_and_wait(commit).await;
         }
+
         if idempotency_key.is_empty() {
             // The leader may change, and the same plans must not be committed twice.
             idempotency_key = format!("{:032x}", rand::random::<u128>());
@@ -95,6 +97,7 @@ impl ReplicaHandle {
         if !self.has_leader() {
             return Err(self.no_leader());
         }
+
         let until = Instant::now() + COMMIT_TIMEOUT;
         loop {
             let attempt = match self.status().stuck {
@@ -109,6 +112,7 @@ impl ReplicaHandle {
                     return Err(error);
                 }
             };
+
             let stuck = self.status().stuck;
             if let Ok(Err(error)) = &answer
                 && stuck.as_ref() == Some(&error.message)
@@ -123,6 +127,7 @@ impl ReplicaHandle {
                 );
                 return Err(ApiError::unavailable(what));
             }
+
             match answer {
                 Ok(Err(error)) if error.reason == Reason::Unavailable && Instant::now() < until => {
                     if self.published.is_closed() {

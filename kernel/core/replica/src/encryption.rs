@@ -64,7 +64,8 @@ impl fmt::Debug for EncryptionKeys {
 impl EncryptionKeys {
     /// Adds a key, which encrypts all files that are begun from now on.
     pub fn push(&self, secret: &[u8]) {
-        let (id, secret) = (KeyId::of(secret), secret.to_vec());
+        let id = KeyId::of(secret);
+        let secret = secret.to_vec();
         self.0.write().push(Key { id, secret });
     }
 
@@ -117,7 +118,8 @@ impl Cipher {
         let mut nonce: [u8; NONCE_LEN] = rand::random();
         // The log takes a record that ends with a zero for a torn one.
         nonce[NONCE_LEN - 1] |= 0x81;
-        let (unique, number) = (Nonce::assume_unique_for_key(nonce), Aad::from(number.to_le_bytes()));
+        let unique = Nonce::assume_unique_for_key(nonce);
+        let number = Aad::from(number.to_le_bytes());
         let tag = self.key.seal_in_place_separate_tag(unique, number, &mut bytes[from..]);
         bytes.extend_from_slice(tag.map_err(failed)?.as_ref());
         bytes.extend_from_slice(&nonce);
@@ -127,7 +129,8 @@ impl Cipher {
     /// Decrypts in place; `None` if the bytes have changed.
     pub fn open<'a>(&self, number: u64, bytes: &'a mut [u8]) -> Option<&'a [u8]> {
         let (sealed, nonce) = bytes.split_last_chunk_mut()?;
-        let (nonce, number) = (Nonce::assume_unique_for_key(*nonce), Aad::from(number.to_le_bytes()));
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let number = Aad::from(number.to_le_bytes());
         self.key.open_in_place(nonce, number, sealed).ok().map(|plain| &*plain)
     }
 }

@@ -34,6 +34,7 @@ impl ReplicaHandle {
             ..ReplicaStatus::default()
         };
         let publisher = Publisher::new(store.snapshot(), status, Some(Fork::TERM));
+
         let (requests, receiver) = mpsc::sync_channel(crate::QUEUE_CAPACITY);
         let fork = Fork {
             replica: ReplicaHandle {
@@ -48,12 +49,14 @@ impl ReplicaHandle {
             },
             events: Arc::default(),
         };
+
         let driver = Driver {
             store,
             publisher,
             clock: fork.replica.clock.clone(),
             events: fork.events.clone(),
         };
+
         let thread = std::thread::Builder::new().name("fork".to_owned());
         let started = thread.spawn(move || driver.run(receiver));
         started.map_err(|error| ApiError::unavailable(format!("the state cannot be forked: {error}")))?;

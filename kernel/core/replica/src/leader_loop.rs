@@ -114,6 +114,7 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
                 results.extend(replica.commit_in(term, batch.to_vec()).await?);
             }
             drop(plans);
+
             let mut is_forbidden = false;
             for error in results.into_iter().filter_map(Result::err) {
                 if error.reason != Reason::Forbidden {
@@ -122,6 +123,7 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
                 tracing::debug!(name = self.name, %error, "a plan of the leader is forbidden");
                 is_forbidden = true;
             }
+
             let changed = async {
                 let mut wake_ups = IDLE_WAKE_UPS;
                 while let Some(batch) = changes.next().await {
@@ -137,6 +139,7 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
                 }
                 Err(ApiError::unavailable("changes of the state were missed"))
             };
+
             if is_forbidden {
                 // A quota may forbid a plan for ever, and each attempt is an entry of the log.
                 if let Ok(result) = tokio::time::timeout(backoff.delay(), changed).await {
@@ -149,6 +152,7 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
                 backoff.reset();
                 changed.await?;
             }
+
             tokio::time::sleep(self.debounce).await;
         }
     }

@@ -316,7 +316,8 @@ impl ReplicaHandle {
         mut message: Message,
         mut chunks: mpsc_async::Receiver<Bytes>,
     ) -> Result<(), ApiError> {
-        let (dir, keys) = (self.snapshots.clone(), self.keys.clone());
+        let dir = self.snapshots.clone();
+        let keys = self.keys.clone();
         let read = move || checkpoints::receive(&dir, std::iter::from_fn(|| chunks.blocking_recv()), &keys);
         let read = tokio::task::spawn_blocking(read).await.map_err(|_| closed())?;
         let (store, header, file) =

@@ -25,7 +25,8 @@ pub fn blocking_scope<T>(origin: Origin, work: impl FnOnce() -> T) -> T {
 pub fn of_user(user: &str, impersonator: Option<&str>) -> Arc<Origin> {
     static RECENT: Mutex<BTreeMap<String, Arc<Origin>>> = Mutex::new(BTreeMap::new());
     let new = || {
-        let (user, impersonator) = (user.to_owned(), impersonator.unwrap_or_default().to_owned());
+        let user = user.to_owned();
+        let impersonator = impersonator.unwrap_or_default().to_owned();
         Arc::new(Origin {
             user,
             impersonator,

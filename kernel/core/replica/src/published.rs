@@ -134,6 +134,7 @@ impl Publisher {
         let revision = snapshot.revision();
         let new_events = snapshot.since(before).ok();
         let new_events = new_events.map(|events| Arc::new(Batch { events, revision }));
+
         let mut listeners = self.published.listeners.lock();
         // The snapshot first: a listener that is already running reads it as soon as it is notified.
         *self.published.snapshot.write() = Arc::new(snapshot);
@@ -146,6 +147,7 @@ impl Publisher {
             None => listeners.note_gap(before + 1),
         };
         drop(listeners);
+
         *self.published.status.write() = status;
         self.leadership
             .send_if_modified(|known| std::mem::replace(known, leads) != leads);

@@ -37,6 +37,7 @@ impl Salvage {
         for dir in [LOG, CHECKPOINTS].map(|part| config.dir.join(part)) {
             private_dir(&dir).map_err(io_error(&dir))?;
         }
+
         let reached = Watermark::read(&config.dir);
         let (store, header) = match checkpoints::newest_intact(&config.dir.join(CHECKPOINTS), &config.keys)? {
             Some((store, header, _)) => (store, header),
@@ -44,8 +45,10 @@ impl Salvage {
             None if (1..REVISION_GAP).contains(&reached.revision) => genesis(&config.cluster, Default::default()),
             None => return Ok(None),
         };
+
         let (mut recovered, _) = read_log(&config.dir.join(LOG), header, reached, &config.keys, |_, _| {})?;
         let committed = std::mem::take(&mut recovered.hard_state.commit).max(reached.applied);
+
         let others = RefCell::new(Vec::new());
         let keep = |key: &Key, object: &Object| {
             let is_other = is_other_member(key, object, config.member);
@@ -56,6 +59,7 @@ impl Salvage {
         };
         let (mut store, mut header) = reset_to_single_member(store, recovered, config.member, keep)?;
         skip_used_revisions(&mut store, &mut header, reached.revision);
+
         Ok((!store.snapshot().is_empty()).then(|| Salvage {
             lost_entries: (reached.applied > 0).then(|| committed.saturating_sub(header.index)),
             others: others.into_inner(),

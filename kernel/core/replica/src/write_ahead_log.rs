@@ -129,10 +129,12 @@ impl Segments {
         if is_torn {
             tracing::warn!(path = %current.path.display(), offset = current.bytes, "a torn record at the end of the log was cut");
         }
+
         if content == MAGIC {
             (content, cipher) = record::begin(&keys).map_err(io_error(&current.path))?;
             current.bytes = content.len() as u64;
         }
+
         // Nothing may build on the last records before they are certainly on disk. A torn tail is cut off for good; it was
         // never acknowledged.
         let (file, zeroed) = file::rewrite(&current.path, &content, RESERVE_BYTES).map_err(io_error(&current.path))?;

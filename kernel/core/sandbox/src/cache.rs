@@ -241,7 +241,8 @@ fn remove_abandoned(dir: &Path) {
 fn remove_unused(dir: &Path, most: u64) {
     let Ok(entries) = fs::read_dir(dir) else { return };
     let whole = entries.flatten().filter_map(|entry| {
-        let (path, meta) = (entry.path(), entry.metadata().ok()?);
+        let path = entry.path();
+        let meta = entry.metadata().ok()?;
         let is_code = meta.is_file() && path.extension().is_some_and(|extension| extension == EXTENSION);
         // A further link pins an entry, whose removal would free nothing.
         #[cfg(target_os = "linux")]

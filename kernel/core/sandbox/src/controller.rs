@@ -130,7 +130,8 @@ impl World for ControllerWorld {
 
     fn check(pre: InstancePre<Data<Imports>>) -> wasmtime::Result<Self::Pre> {
         let exports = |name: &str| pre.component().get_export_index(None, name).is_some();
-        let (selects, declares) = (exports(SELECTION), exports(DECLARATION));
+        let selects = exports(SELECTION);
+        let declares = exports(DECLARATION);
         Ok(ControllerPre {
             tracks: exports(TRACKING),
             beside: selects.then(|| BesidePre::new(pre.clone())).transpose()?,
@@ -284,6 +285,7 @@ impl ControllerPlugin {
     ) -> Result<ControllerPlan, CallError> {
         let policy = self.0.world.controller.sampan_controller_policy();
         let keys: Vec<types::Key> = keys.iter().map(plan::guest_key).collect();
+
         self.0.guarded.store.data_mut().imports.reader = Some(reader);
         // Borrowed for the call, so the guest cannot keep it.
         let result = self
@@ -293,6 +295,7 @@ impl ControllerPlugin {
         let imports = &mut self.0.guarded.store.data_mut().imports;
         imports.reader = None;
         let denied = imports.take_denied();
+
         let answer = match (result, denied) {
             // A controller that does not expect a read to find nothing may trap.
             (Err(CallError::Trap(words)), Some(denied)) => Err(CallError::Trap(format!("{words}; before, {denied}"))),
@@ -301,6 +304,7 @@ impl ControllerPlugin {
         };
         let answer = answer?.map_err(CallError::refused)?;
         let plan = plan::kernel_plan(answer).map_err(|what| self.0.guarded.invalid(what))?;
+
         let access = &self.0.guarded.store.data().imports.access;
         let mut resources = plan.writes.iter().map(|write| &*write.key.resource);
         let denied = resources.find(|resource| !access.allows(AccessVerb::Write, resource));

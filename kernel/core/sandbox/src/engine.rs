@@ -70,7 +70,8 @@ impl PluginEngine {
 
     /// Returns the limits of a world.
     pub fn limits(&self, world: World) -> Limits {
-        let (contract, limits) = (self.contracts.iter().find(|one| one.world == world), Limits::default());
+        let contract = self.contracts.iter().find(|one| one.world == world);
+        let limits = Limits::default();
         let deadline = contract.map_or(limits.deadline, |contract| contract.deadline);
         Limits { deadline, ..limits }
     }
@@ -151,11 +152,13 @@ impl PluginEngine {
             counters: Arc::default(),
             log: Arc::default(),
         };
+
         let start = |error| match error {
             CallError::Refused(reason) => LoadError::Configuration { reason },
             error => LoadError::Start(error),
         };
         let declaration = (contract.declare)(&linked).map_err(start)?;
+
         // The trial is not a use of the plugin.
         linked.counters = Arc::default();
         Ok(Loaded {

@@ -54,6 +54,7 @@ impl PluginEngine {
             size: bytes.len(),
             ..Inspection::default()
         };
+
         let limits = Limits::default();
         let component = match component(self, bytes, &limits) {
             Ok(component) => component,
@@ -62,6 +63,7 @@ impl PluginEngine {
                 return inspection;
             }
         };
+
         (inspection.imports, inspection.exports) = names(self, &component);
         match Contract::find(self.contracts(), &inspection.imports, &inspection.exports) {
             Err(error) => inspection.problems.push(error.to_string()),

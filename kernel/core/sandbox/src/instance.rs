@@ -149,7 +149,8 @@ impl<W: World> Instance<W> {
     /// # Errors
     /// If the instance does not start; `Refused` if it rejects its configuration, or the plugin is of another world.
     pub(crate) fn new(linked: &Linked) -> Result<Self, CallError> {
-        let (world, wanted) = (linked.world, W::CONTRACT.world);
+        let world = linked.world;
+        let wanted = W::CONTRACT.world;
         let pre = linked.pre.downcast_ref::<W::Pre>();
         let pre = pre.ok_or_else(|| CallError::Refused(format!("it is for the world {world}, not {wanted}")))?;
         let mut guarded = LimitedStore::new(linked, W::Imports::default());

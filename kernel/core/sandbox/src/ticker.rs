@@ -65,7 +65,8 @@ impl Ticker {
     fn spawn_if_missing(&self) -> io::Result<()> {
         let mut state = self.shared.state.lock();
         if !state.has_thread {
-            let (shared, builder) = (self.shared.clone(), thread::Builder::new().name("epochs".to_owned()));
+            let shared = self.shared.clone();
+            let builder = thread::Builder::new().name("epochs".to_owned());
             builder.spawn(move || shared.tick())?;
             state.has_thread = true;
         }

@@ -36,6 +36,7 @@ pub fn place(mirror: &Mirror, pods: &[Pod], groups: &[PodGroup]) -> Placement {
         unplaced: Vec::new(),
         refusals: Vec::new(),
     };
+
     let grouped = |at: u32| {
         groups
             .iter()
@@ -49,6 +50,7 @@ pub fn place(mirror: &Mirror, pods: &[Pod], groups: &[PodGroup]) -> Placement {
             Some(class) => choose(mirror, pod, class, &asked),
             None => Err(turned_down(all, [])),
         };
+
         match (chosen, class) {
             (Ok(node), Some(class)) => {
                 let here = asked.entry(node).or_insert_with(|| requested(mirror, node));
@@ -198,13 +200,15 @@ fn is_tolerated(class: &PodClass, taint: &Taint) -> bool {
 
 /// Returns the resources that a node has too little of for a pod of a class.
 pub fn short(class: &PodClass, entry: &NodeEntry, used: &Demand) -> Vec<Rule> {
-    let (node, asks) = (&entry.wire, class.requests);
+    let node = &entry.wire;
+    let asks = class.requests;
     let mut rules = Vec::new();
     let mut check = |rule: Rule, asked: u64, all: u64, used: u64| {
         if asked > 0 && asked > all.saturating_sub(used) {
             rules.push(rule);
         }
     };
+
     let has = node.allocatable;
     check(Rule::Pods, 1, node.pods.into(), used.pods.into());
     check(Rule::Cpu, asks.milli_cpu, has.milli_cpu, used.milli_cpu);
@@ -215,6 +219,7 @@ pub fn short(class: &PodClass, entry: &NodeEntry, used: &Demand) -> Vec<Rule> {
         has.ephemeral_storage,
         used.ephemeral_storage,
     );
+
     for one in &class.extended {
         let all = node
             .extended

@@ -89,7 +89,8 @@ pub fn reason(rule: &Rule, symbols: &Symbols) -> String {
         Rule::Unschedulable => "node(s) were unschedulable",
         Rule::Taint(Label { key: 0, .. }) => "node(s) had untolerated taint(s)",
         Rule::Taint(taint) => {
-            let (key, value) = (symbols.text(taint.key), symbols.text(taint.value));
+            let key = symbols.text(taint.key);
+            let value = symbols.text(taint.value);
             return format!("node(s) had untolerated taint {{{key}: {value}}}");
         }
         Rule::NodeAffinity => "node(s) didn't match Pod's node affinity/selector",
@@ -117,6 +118,7 @@ fn remedy(refusal: &Refusal, preemption: &Preemption, symbols: &Symbols) -> Opti
     if refusal.nodes == 0 {
         return Some("add a node (sampan join)".to_owned());
     }
+
     let rules = refusal.turned_down.iter();
     let most = rules.max_by_key(|one| (one.rule != Rule::NodeName, one.nodes))?;
     let fixed = match &most.rule {

@@ -116,10 +116,12 @@ impl PolicyHandler for ControllerLoop {
         for event in changes.events.iter().filter(is_plugin) {
             self.plugin_changed(event);
         }
+
         let (Some(running), true) = (&mut self.instances.active, self.is_complete) else {
             return;
         };
-        let (now, snapshot) = (self.replica.now(), self.replica.snapshot());
+        let now = self.replica.now();
+        let snapshot = self.replica.snapshot();
         for event in &changes.events {
             if self.queue.release(&event.key) {
                 self.failures.forget(&event.key);
@@ -127,6 +129,7 @@ impl PolicyHandler for ControllerLoop {
             if self.instances.shadow.is_some() {
                 self.shadow.1.forget(&event.key);
             }
+
             for key in running.instance.watch_mapper.keys(event, &snapshot) {
                 let trigger = if key == event.key { "changed" } else { "related change" };
                 self.queue.add(key, now, trigger);
@@ -145,6 +148,7 @@ impl PolicyHandler for ControllerLoop {
         self.instances.apply_assignment(term, instance_factory(&self.replica));
         let active = self.instances.active.as_mut();
         let now = term.zip(active.as_ref().map(|running| running.member.clone()));
+
         if self.adopted != now {
             let state = self.replica.snapshot();
             let limits = now
@@ -163,12 +167,14 @@ impl PolicyHandler for ControllerLoop {
             self.is_complete = false;
             self.adopted = now;
         }
+
         if let (Some(running), Some(_), false) = (active, &self.adopted, self.is_complete) {
             let keys = running.instance.watch_mapper.all(&self.replica.snapshot());
             self.queue.refill(keys, self.replica.now());
             self.retry_denied();
             self.is_complete = true;
         }
+
         self.follow_shadow();
         self.depth.update(&self.queue);
     }
@@ -186,6 +192,7 @@ impl PolicyHandler for ControllerLoop {
     fn decide(&mut self, term: u64) -> bool {
         let has_reviewed = self.reviews.has_finished();
         self.commit_reviewed(term);
+
         let keys = match self.failures.probe() {
             Some(probe) => vec![(probe.clone(), "probe")],
             None => {
@@ -194,9 +201,11 @@ impl PolicyHandler for ControllerLoop {
                 self.queue.take(MAX_BATCH, now)
             }
         };
+
         let reader = self.reader();
         let state = reader.state().clone();
-        let (mut plans, mut keys) = (Vec::new(), keys.into_iter());
+        let mut plans = Vec::new();
+        let mut keys = keys.into_iter();
         for (key, trigger) in keys.by_ref() {
             let _span = reconcile_span(&self.slot, &key, Some(trigger));
             if let Some(plan) = self.reconcile(&key, &self.call(&key, &reader))
@@ -211,11 +220,13 @@ impl PolicyHandler for ControllerLoop {
                 break;
             }
         }
+
         let now = self.replica.now();
         keys.for_each(|(key, trigger)| self.queue.add(key, now, trigger));
         let has_writes = plans.iter().any(|(_, plan)| !plan.writes.is_empty());
         self.commit(term, plans);
         self.publish_conditions(term);
+
         if self.queue.next_due().is_none() {
             for running in self.instances.all() {
                 running.instance.stop_if_unused(&state);
@@ -263,7 +274,8 @@ impl ControllerLoop {
 
     /// Returns a reader of the current state.
     fn reader(&self) -> Arc<RevisionReader> {
-        let (state, documents) = (self.replica.snapshot(), self.control_plane.documents());
+        let state = self.replica.snapshot();
+        let documents = self.control_plane.documents();
         Arc::new(RevisionReader::new(state, self.indexes.clone(), documents))
     }
 
@@ -291,7 +303,8 @@ impl ControllerLoop {
     /// over.
     fn plugin_changed(&mut self, event: &Event) {
         let state = self.replica.snapshot();
-        let (name, settings) = (&*event.key.name, Settings::of(&event.object, &state));
+        let name = &*event.key.name;
+        let settings = Settings::of(&event.object, &state);
         let is_changed = |member: &LoadedPlugin| member.name == name && !member.is_default;
         for running in self.instances.all().filter(|running| is_changed(&running.member)) {
             running.instance.restrict(settings.access.clone());
@@ -311,8 +324,11 @@ impl ControllerLoop {
 
     /// Calls the plugin for one key, and validates and completes its plan.
     fn reconcile(&mut self, key: &Key, call: &Arc<Call>) -> Option<ControllerPlan> {
-        let (now, keys, state) = (call.now_ms, slice::from_ref(key), call.reader.state());
+        let now = call.now_ms;
+        let keys = slice::from_ref(key);
+        let state = call.reader.state();
         let started = Instant::now();
+
         let answer = self.instances.ask_once(Role::Active, |running| {
             let answer = running
                 .instance
@@ -323,11 +339,13 @@ impl ControllerLoop {
         let took = started.elapsed();
         metrics::WORK.time([&*self.slot], took);
         self.note_reads(key, call);
+
         let answer = answer?;
         match &answer {
             Ok(Err(Declined::Denied(reason))) => self.report_denial(key, reason),
             _ => self.conditions.remove(Problem::Denied, key),
         }
+
         let plan = match answer {
             Ok(Ok(mut plan)) => {
                 tracing::debug!(writes = plan.writes.len(), "the plugin has made a plan");
@@ -348,6 +366,7 @@ impl ControllerLoop {
                 return None;
             }
         };
+
         self.failures.succeeded(key, call.reader.contains(key));
         self.conditions.remove(Problem::SetAside, key);
         plan
@@ -359,6 +378,7 @@ impl ControllerLoop {
         for (key, plan) in empty {
             self.done(&key, plan);
         }
+
         let writes = full
             .iter()
             .map(|(key, plan)| (self.origin(key), Plan::from(plan.writes.clone())))

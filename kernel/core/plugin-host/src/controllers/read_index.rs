@@ -197,14 +197,16 @@ impl ReadIndex {
 
     /// Returns the anchors that an object has after a change, or had before it.
     fn anchors(&self, event: &Event) -> BTreeSet<u64> {
-        let (key, mut anchors) = (&event.key, BTreeSet::new());
+        let key = &event.key;
+        let mut anchors = BTreeSet::new();
         let resources = [&*key.resource, EVERY].into_iter();
         let resources = resources.filter(|resource| *resource != EVERY || self.resources.contains(EVERY));
         let scopes: Vec<_> = resources
             .flat_map(|resource| [(resource, &*key.namespace), (resource, "")])
             .collect();
         for object in event.previous.iter().chain([&event.object]) {
-            let (meta, node) = (&object.metadata, self.has_nodes.then(|| node_of(object)).flatten());
+            let meta = &object.metadata;
+            let node = self.has_nodes.then(|| node_of(object)).flatten();
             let owners = meta.owner_references.iter().map(|owner| Anchor::Owner(&owner.uid));
             let labels = meta.labels.iter().map(|(name, value)| Anchor::Label(name, value));
             let others = [Anchor::Name(&key.name), Anchor::Any]

@@ -75,12 +75,16 @@ impl ControllerLoop {
         if plan.writes.is_empty() || !self.control_plane.needs_review(&self.slot, &plan.writes, state) {
             return Some(plan);
         }
+
         // Built-in controllers count their pods anew in each call; the plans of others stay whole, as the contract promises.
         let is_builtin = self
             .adopted
             .as_ref()
             .is_some_and(|(_, member)| Settings::of_member(member, state).limits.is_none());
-        let (finished, own_key, writes) = (self.reviews.finished.clone(), key.clone(), plan.writes.clone());
+
+        let finished = self.reviews.finished.clone();
+        let own_key = key.clone();
+        let writes = plan.writes.clone();
         let done = Box::new(move |result: ReviewResult| {
             let result = result.map(|(writes, refusal)| {
                 let refused = if creations(&writes) < creations(&plan.writes) {
@@ -94,6 +98,7 @@ impl ControllerLoop {
             finished.plans.lock().push((own_key, plan, result));
             finished.added.notify_one();
         });
+
         let running = Running {
             task: self
                 .control_plane

@@ -33,10 +33,8 @@ impl ControllerLoop {
         }
         self.shadow = (member.cloned(), FailureLog::default());
         if let (Some(active), Some(_), Some(_)) = (&mut self.instances.active, member, &self.adopted) {
-            let (now, keys) = (
-                self.replica.now(),
-                active.instance.watch_mapper.all(&self.replica.snapshot()),
-            );
+            let now = self.replica.now();
+            let keys = active.instance.watch_mapper.all(&self.replica.snapshot());
             for (number, key) in (0..).zip(keys) {
                 self.queue.add(key, now + PACE * number, "new shadow");
             }
@@ -49,6 +47,7 @@ impl ControllerLoop {
         if self.instances.shadow.is_none() || self.shadow.1.is_given_up(key) {
             return;
         }
+
         let term = self.adopted.as_ref().map_or(0, |(term, _)| *term);
         let active = self.instances.active.as_ref().map(|running| running.member.clone());
         let ((decided, took), now) = (made, call.now_ms);
@@ -60,6 +59,7 @@ impl ControllerLoop {
                 .reconcile(slice::from_ref(key), call.clone(), now);
             let mine = started.elapsed();
             let plan = running.instance.finish_call(&running.member, answer, now)?;
+
             let mut comparison = running.member.comparison.lock();
             let comparison = comparison.against(active.as_ref(), term, now);
             let side = |took| Side {
@@ -68,6 +68,7 @@ impl ControllerLoop {
                 took,
             };
             comparison.sides(side(took), side(mine));
+
             let is_same = plan.as_ref().is_ok_and(|plan| plan.writes == decided.writes);
             // Both plugins always have a plan, so the numbers only say whether the plans are the same.
             if comparison.count(1, 1 + u32::from(!is_same)) {
@@ -84,6 +85,7 @@ impl ControllerLoop {
             }
             Ok(())
         });
+
         match answer {
             Some(Ok(())) => self.shadow.1.succeeded(key, call.reader.contains(key)),
             Some(Err((member, error))) => self.shadow_failed(key, member, &error),

@@ -70,8 +70,10 @@ impl SnapshotIndexes {
         if has_others || !query.requirements.is_empty() {
             return None;
         }
-        let (resource, attribute) = (query.resource.clone(), Attribute::Label(label.clone()));
-        let (name, mut indexes) = (IndexName { resource, attribute }, self.0.lock());
+        let resource = query.resource.clone();
+        let attribute = Attribute::Label(label.clone());
+        let name = IndexName { resource, attribute };
+        let mut indexes = self.0.lock();
         let index = Self::current(&mut indexes, &name, state)?;
         Some(index.keys.get(value).map_or(0, BTreeSet::len))
     }
@@ -89,7 +91,8 @@ impl SnapshotIndexes {
     /// Returns the keys of the objects that meet one of the query's conditions on labels, or of the pods on its node,
     /// whichever are fewest, in the query's namespace. `None` if no index helps.
     pub fn keys(&self, query: &Query, state: &Snapshot) -> Option<Vec<Key>> {
-        let (mut indexes, mut names) = (self.0.lock(), Vec::new());
+        let mut indexes = self.0.lock();
+        let mut names = Vec::new();
         for (attribute, values) in wanted(query) {
             let resource = query.resource.clone();
             let name = IndexName { resource, attribute };

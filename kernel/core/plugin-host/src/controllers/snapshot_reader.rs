@@ -41,12 +41,14 @@ impl RevisionReader {
         };
         let is_there = |object: &Object| query.on_node.as_ref().is_none_or(|node| is_on(object, node));
         let matches = |object: &Object| meets(object, query) && is_there(object);
+
         if let Some(owner) = &query.owner {
             let owned = self.snapshot.owned_by(owner).into_iter();
             return owned
                 .filter(|(key, object)| selection.matches_key(key) && matches(object))
                 .collect();
         }
+
         if let Some(keys) = self.indexes.keys(query, &self.snapshot) {
             let found = keys.into_iter().filter_map(|key| {
                 let object = self.snapshot.get(&key).filter(|object| matches(object))?;
@@ -54,6 +56,7 @@ impl RevisionReader {
             });
             return found.collect();
         }
+
         let listed = |selection: &Selection| {
             let objects = self.snapshot.list(selection).filter(|(_, object)| matches(object));
             objects.collect::<Vec<_>>()

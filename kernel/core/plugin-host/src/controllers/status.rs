@@ -3,6 +3,7 @@ use sampan_api::{
     Key, Object, Operation, Write,
     plugin::{Mode, PluginSpec},
     time::Timestamp,
+    views::{PluginCondition, PluginStatus},
 };
 use sampan_state::Event;
 use serde_json::{Value, json};
@@ -95,19 +96,24 @@ impl PluginConditions {
         self.problems
             .retain(|_, note| note.until.is_none_or(|until| until > now));
         self.due = self.problems.values().filter_map(|note| note.until).min();
+
         let object = object.filter(|object| is_active(object))?;
         let stored = stored(object);
         let mut conditions: Vec<Value> = stored.iter().filter(|known| !is_problem(known)).cloned().collect();
         conditions.extend(Problem::ALL.into_iter().filter_map(|problem| {
             let (kind, reason) = problem.condition();
-            let before = stored.iter().find(|known| known["type"] == kind);
-            let since = before.map_or_else(|| json!(time), |known| known["lastTransitionTime"].clone());
+            let before = stored.iter().find(|known| PluginCondition::new(known).type_() == kind);
+            let since = before.map_or_else(
+                || json!(time),
+                |known| known[PluginCondition::LAST_TRANSITION_TIME].clone(),
+            );
             let message = self.message(problem)?;
             Some(
                 json!({"type": kind, "status": "True", "reason": reason, "message": message,
                 "lastTransitionTime": since}),
             )
         }));
+
         (conditions != stored).then(|| replace(key, object, &conditions))
     }
 
@@ -142,12 +148,12 @@ fn is_active(object: &Object) -> bool {
 /// Returns the conditions of a Plugin object.
 fn stored(object: &Object) -> Vec<Value> {
     let status = object.field_value("status");
-    status["conditions"].as_array().cloned().unwrap_or_default()
+    PluginStatus::new(&status).conditions().as_slice().to_vec()
 }
 
 fn is_problem(condition: &Value) -> bool {
     let mut types = Problem::ALL.iter().map(|problem| problem.condition().0);
-    types.any(|known| condition["type"] == known)
+    types.any(|known| PluginCondition::new(condition).type_() == known)
 }
 
 fn replace(key: &Key, object: &Object, conditions: &[Value]) -> Write {

@@ -3,7 +3,11 @@ use super::{
     ControllerLoop, instance_factory, slot_controller::Settings, status::Problem, throttle::Excess, verdict::Verdict,
 };
 use crate::{registry::LoadedPlugin, slot_instances::Role};
-use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, plugin, time::Timestamp};
+use sampan_api::{
+    ApiError, Key, Operation, Plan, Reason, Write, plugin,
+    time::Timestamp,
+    views::{ReplicaSetCondition, ReplicaSetStatus},
+};
 use sampan_sandbox::{CallError, controller::ControllerPlan};
 use sampan_state::features;
 use serde_json::json;
@@ -68,7 +72,8 @@ impl ControllerLoop {
     /// Handles a forbidden plan. Built-in controllers create many pods in a plan and count them anew in each call, so their plan
     /// is committed without the pods that exceed a quota. Plans of other controllers stay whole, as the contract promises.
     pub(super) fn commit_within_limits(&mut self, term: u64, key: Key, mut plan: ControllerPlan, error: &ApiError) {
-        let (state, now_ms) = (self.replica.snapshot(), self.replica.now_millis());
+        let state = self.replica.snapshot();
+        let now_ms = self.replica.now_millis();
         let active = self.adopted.as_ref();
         let builtin = active.filter(|(_, member)| Settings::of_member(member, &state).limits.is_none());
         let refusal = builtin.and_then(|_| sampan_state::remove_excess_creations(&state, &mut plan.writes, now_ms));
@@ -92,6 +97,7 @@ impl ControllerLoop {
             .message
             .split_once(" is forbidden: ")
             .map_or(&*refusal.message, |(_, why)| why);
+
         match refused {
             RefusedPods::Created => {
                 self.events
@@ -102,11 +108,13 @@ impl ControllerLoop {
                 .events
                 .warning(&key, "FailedDelete", &format!("Error deleting: {why}")),
         }
+
         if !plan.writes.is_empty() {
             // The key is tried again in any case.
             let authored = (self.origin(&key), Plan { writes: plan.writes });
             let _ = self.replica.commit_each_blocking_in(term, vec![authored]);
         }
+
         let now = self.replica.now();
         for (key, after) in plan.wake_ups.into_iter().filter(|(_, after)| !after.is_zero()) {
             self.queue.add(key, now + after, "requeue");
@@ -120,17 +128,24 @@ impl ControllerLoop {
         if !matches!(&*key.resource, "replicasets.apps" | "replicationcontrollers") {
             return None;
         }
+
         let status = self.replica.snapshot().get(key)?.field_value("status");
-        let mut conditions = status["conditions"].as_array().cloned().unwrap_or_default();
-        if conditions.iter().any(|known| known["type"] == "ReplicaFailure") {
+        let stored = ReplicaSetStatus::new(&status).conditions();
+        if stored.iter().any(|known| known.type_() == "ReplicaFailure") {
             return None;
         }
+
         let message: String = why.chars().take(MAX_REFUSAL).collect();
         let now = Timestamp::from_millis(self.replica.now_millis()).to_string();
-        conditions.push(
-            json!({"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
-            "message": message, "lastTransitionTime": now}),
-        );
+        let failure = ReplicaSetCondition::builder()
+            .type_("ReplicaFailure")
+            .status("True")
+            .reason("FailedCreate")
+            .message(message)
+            .last_transition_time(now);
+
+        let mut conditions = stored.as_slice().to_vec();
+        conditions.push(failure.build());
         let patch = json!({"status": {"conditions": conditions}});
         Some(Write::new(key.clone(), Operation::MergeStatus(patch)))
     }
@@ -190,12 +205,14 @@ impl ControllerLoop {
         let Some(member) = self.instances.active.as_ref().map(|running| running.member.clone()) else {
             return;
         };
+
         let name = member.name.clone();
         let about = match &excess.object {
             Some(object) => object.clone(),
             None if excess.must_stop => return self.exclude_plugin(member, &CallError::Forbidden(excess.to_string())),
             None => Key::new(plugin::RESOURCE, "", &name),
         };
+
         let (reason, what) = if excess.must_stop {
             (
                 "ControllerStopped",
@@ -209,6 +226,7 @@ impl ControllerLoop {
             self.events
                 .warning(&about, reason, &format!("the plugin {name} {what}: {excess}"));
         }
+
         let now = self.replica.now();
         let until = (!excess.must_stop).then(|| now + THROTTLED_SHOWN);
         self.conditions

@@ -51,7 +51,8 @@ pub struct Excess {
 
 impl fmt::Display for Excess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (count, seconds) = (self.count, self.within.as_secs().max(1));
+        let count = self.count;
+        let seconds = self.within.as_secs().max(1);
         match &self.object {
             Some(object) => write!(f, "it wrote {object} {count} times within {seconds} s"),
             None => write!(f, "it created {count} objects within {seconds} s"),
@@ -178,7 +179,8 @@ impl Throttle {
 
 /// Returns how many objects a plan creates and deletes.
 fn created_and_deleted(writes: &[Write]) -> (u32, u32) {
-    let (mut created, mut deleted) = (0, 0);
+    let mut created = 0;
+    let mut deleted = 0;
     for write in writes {
         match write.operation {
             Operation::Create(_) => created += 1,

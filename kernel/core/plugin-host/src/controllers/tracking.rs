@@ -18,6 +18,7 @@ impl ControllerLoop {
         let (Some(mut reads), Some(running)) = (call.take_reads(), &self.instances.active) else {
             return;
         };
+
         let plugin = || Key::new(sampan_api::plugin::RESOURCE, "", &running.member.name);
         for resource in reads.list.iter().filter(|read| !read.is_stored()).map(Read::resource) {
             if let Ok(meant) = kinds::of_name(resource) {
@@ -28,6 +29,7 @@ impl ControllerLoop {
                 self.events.warning(&plugin(), "UnknownResource", &message);
             }
         }
+
         // Nothing would ever remove the reads of a key without an object.
         if !call.reader.contains(key) {
             return self.reads.remove(key);
@@ -38,9 +40,11 @@ impl ControllerLoop {
                 .list
                 .retain(|read| !matches!(read, Read::Get(read) if read == key));
         }
+
         if reads.bytes <= Read::MAX_BYTES && self.reads.set(key, reads.list) {
             return;
         }
+
         self.reads.remove(key);
         self.queue.add(key.clone(), self.replica.now() + POLL_INTERVAL, "poll");
         let message = format!(

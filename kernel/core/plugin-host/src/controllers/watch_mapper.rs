@@ -59,10 +59,12 @@ impl WatchMapper {
             let object = (event.kind != EventKind::Deleted).then_some(&*event.object);
             self.selectors.learn(&event.key, object);
         }
+
         let now_and_before = || iter::once(&event.object).chain(&event.previous);
         if !now_and_before().any(|object| self.admits(&event.key, object)) {
             return keys;
         }
+
         if self.selects.iter().any(|resource| **resource == *event.key.resource) {
             keys.extend(now_and_before().flat_map(|object| self.selectors.of(object)));
         }
@@ -91,6 +93,7 @@ impl WatchMapper {
                 Mapping::Dependents => {}
             }
         }
+
         keys.sort();
         keys.dedup();
         keys

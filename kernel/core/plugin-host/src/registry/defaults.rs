@@ -65,7 +65,8 @@ impl PluginRegistry {
     /// Fills the slots that have a default plugin. It precedes [`PluginRegistry::reconcile`], so that requests do not wait
     /// for the plugins of other slots to compile. Returns the default plugins that cannot be loaded.
     pub fn reconcile_defaults(&self, term: Option<u64>) -> Vec<LoadFailure> {
-        let (specs, mut failures) = (self.specs(), Vec::new());
+        let specs = self.specs();
+        let mut failures = Vec::new();
         for default in &self.defaults {
             match specs.iter().find(|(_, spec)| default.is_replaced_by(spec)) {
                 None => failures.extend(self.load_default(default).err()),
@@ -82,7 +83,8 @@ impl PluginRegistry {
         if default.loaded.get().is_some() || self.engine.is_closed() {
             return Ok(());
         }
-        let (name, limits) = (default.name.to_owned(), self.engine.limits(default.world));
+        let name = default.name.to_owned();
+        let limits = self.engine.limits(default.world);
         let loaded = self.engine.load(default.world, default.bytes, &Value::Null, limits);
         let loaded = loaded.map_err(|error| {
             tracing::warn!(plugin = name, %error, "a default plugin cannot be loaded");

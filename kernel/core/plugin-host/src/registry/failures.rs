@@ -78,12 +78,14 @@ impl PluginRegistry {
             if !matches!(spec.mode, Mode::Active | Mode::Shadow) {
                 return None;
             }
+
             let slot = SlotPlugin::all(&snapshot, spec.world, &spec.slot);
             let failed = slot.iter().find(|plugin| plugin.key == key)?;
             let now = Timestamp::from_millis(self.replica.now_millis());
             let (mut writes, successor) = modes::rollback(&slot, Some(failed), now);
             let status = json!({"status": {"phase": "Failed", "message": why}});
             writes.push(Write::new(key.clone(), Operation::MergeStatus(status)));
+
             match self.commit(term, Plan { writes }) {
                 Ok(()) => {
                     let to = successor.map(|plugin| &*plugin.key.name);

@@ -10,6 +10,7 @@ use sampan_api::{
     plugin::{self, LOAD_FAILED, Mode, PluginSpec, Runs, World},
     pod_model::conditions,
     time::Timestamp,
+    views::{PluginCondition, PluginStatus},
 };
 use serde_json::json;
 
@@ -66,11 +67,11 @@ pub fn status_write(plugin: &Object, failure: Option<&LoadFailure>, now: Timesta
         };
         let condition = json!({"type": LOAD_FAILED, "status": "True", "reason": reason, "message": message,
             "lastTransitionTime": now});
-        let is_news = conditions::set(&mut all, condition) || stored["phase"] != "Failed";
+        let is_news = conditions::set(&mut all, condition) || PluginStatus::new(&stored).phase() != "Failed";
         is_news.then(|| json!({"phase": "Failed", "message": message, "conditions": all}))?
     } else {
         conditions::find(&stored, LOAD_FAILED)?;
-        all.retain(|condition| condition["type"] != LOAD_FAILED);
+        all.retain(|condition| PluginCondition::new(condition).type_() != LOAD_FAILED);
         json!({"phase": "Ready", "message": null, "conditions": all})
     };
 
@@ -88,7 +89,9 @@ pub fn check_loadable(plugin: &Object) -> Result<(), ApiError> {
     let Some(condition) = conditions::find(&status, LOAD_FAILED) else {
         return Ok(());
     };
-    let (name, why) = (&plugin.metadata.name, condition["message"].as_str().unwrap_or_default());
+
+    let name = &plugin.metadata.name;
+    let why = PluginCondition::new(condition).message();
     Err(ApiError::new(
         Reason::Conflict,
         format!("the plugin \"{name}\" cannot be used: {why}"),

@@ -5,6 +5,7 @@ use sampan_api::{
     Key, Object, Operation, Selection, Write,
     plugin::{self, Mode, PluginSpec, World},
     time::Timestamp,
+    views::{PluginCondition, PluginStatus},
 };
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -106,7 +107,7 @@ impl SlotPlugin {
 
     /// Returns the write that removes the condition `Active` of a plugin that no longer decides.
     pub fn deactivated(&self) -> Option<Write> {
-        let has_conditions = !self.object.field_value("status")["conditions"].is_null();
+        let has_conditions = PluginStatus::new(&self.object.field_value("status")).has(PluginStatus::CONDITIONS);
         has_conditions.then(|| self.status(&json!({ "conditions": null })))
     }
 }
@@ -123,19 +124,24 @@ pub fn active_condition(active: bool, now: Timestamp) -> Value {
 
 /// Returns the write that sets a plugin's condition `Active` to true for the generation of this object; `None` if it says so.
 pub fn confirmation(key: &Key, object: &Object, now: Timestamp) -> Option<Write> {
-    let (status, generation) = (object.field_value("status"), object.metadata.generation);
+    let status = object.field_value("status");
+    let status = PluginStatus::new(&status);
+    let generation = object.metadata.generation;
+
     // Only `Active` changes here: others own the other conditions.
-    let mut conditions = status["conditions"].as_array().cloned().unwrap_or_default();
-    match conditions.iter().position(|condition| condition["type"] == "Active") {
-        Some(at) if conditions[at]["status"] != "True" => conditions[at] = active_condition(true, now),
-        Some(_) if status["observedGeneration"] == generation => return None,
+    let mut conditions = status.conditions().as_slice().to_vec();
+    let mut stored = status.conditions().iter().enumerate();
+    match stored.find(|(_, condition)| condition.type_() == "Active") {
+        Some((at, active)) if active.status() != "True" => conditions[at] = active_condition(true, now),
+        Some(_) if status.observed_generation() == Some(generation) => return None,
         Some(_) => {}
         None => conditions.insert(0, active_condition(true, now)),
     }
-    conditions.retain(|condition| condition["type"] != plugin::ROLLED_BACK);
+    conditions.retain(|condition| PluginCondition::new(condition).type_() != plugin::ROLLED_BACK);
+
     let mut patch = json!({"observedGeneration": generation, "conditions": conditions});
-    if status["phase"].is_null() {
-        patch["phase"] = json!("Ready");
+    if !status.has(PluginStatus::PHASE) {
+        patch[PluginStatus::PHASE] = json!("Ready");
     }
     let write = Write::new(key.clone(), Operation::MergeStatus(json!({ "status": patch })));
     Some(write.expecting(object.metadata.resource_version))
@@ -174,11 +180,13 @@ pub fn rollback<'a>(
     let successor = slot
         .iter()
         .find(|plugin| leaves_slot_empty && plugin.spec.mode == Mode::LastGood);
+
     let is_other = |uid: &&str| from.is_none_or(|from| from.uid() != *uid);
     let before = successor.and_then(SlotPlugin::previous).filter(is_other);
     let fallback = slot
         .iter()
         .find(|plugin| plugin.spec.mode == Mode::Standby && Some(plugin.uid()) == before);
+
     let mut writes = Vec::new();
     for plugin in slot.iter().filter(|plugin| !is(from, plugin)) {
         let previous = plugin.previous().filter(is_other);
@@ -190,6 +198,7 @@ pub fn rollback<'a>(
             plugin.change(plugin.spec.mode, previous)
         });
     }
+
     writes.extend(from.into_iter().flat_map(|from| from.roll_back(now)));
     writes.extend(successor.and_then(|successor| successor.activating(now)));
     (writes, successor)

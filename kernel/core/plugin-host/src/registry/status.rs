@@ -1,7 +1,7 @@
 //! Parts of a plugin's status that the leader observes: whether the plugin decides, and how many of its bindings were refused
 //! for a reason that its input showed.
 use super::{PluginRegistry, failures::ATTEMPTS, modes::confirmation};
-use sampan_api::{Key, Operation, Plan, Reason, Write, plugin, time::Timestamp};
+use sampan_api::{Key, Operation, Plan, Reason, Write, plugin, time::Timestamp, views::PluginStatus};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ impl PluginRegistry {
         if self.confirmation(name, generation).is_none() {
             return;
         }
-        let (registry, plugin) = (self.clone(), name.to_owned());
+        let registry = self.clone();
+        let plugin = name.to_owned();
         let thread = std::thread::Builder::new().name("plugin-status".to_owned());
         if let Err(error) = thread.spawn(move || registry.confirm(term, &plugin, generation)) {
             tracing::warn!(plugin = name, %error, "cannot report that a plugin decides");
@@ -50,7 +51,9 @@ impl PluginRegistry {
         let Some(object) = self.replica.snapshot().get(&key) else {
             return;
         };
-        let before = object.field_value("status")["refusedBindings"].as_u64().unwrap_or(0);
+        let before = object.field_value("status")[PluginStatus::REFUSED_BINDINGS]
+            .as_u64()
+            .unwrap_or(0);
         let status = json!({"status": {"refusedBindings": before.saturating_add(more as u64)}});
         let write = Write::new(key, Operation::MergeStatus(status));
         if let Err(error) = self.commit(term, Plan::from(write)) {

@@ -30,6 +30,7 @@ pub fn force_new_cluster(
     {
         return Err(OpenError::AloneAlready);
     }
+
     let hard_state = recovered.hard_state.clone();
     let (mut store, mut header) =
         reset_to_single_member(store, recovered, config.member, |key, object| !others(key, object))?;
@@ -37,12 +38,14 @@ pub fn force_new_cluster(
     skip_used_revisions(&mut store, &mut header, clock::now_as_revision());
     // An older checkpoint and the log would bring back the other members, and revisions that were used.
     checkpoints::replace_all(snapshots, &header, &store, &config.keys).map_err(io_error(snapshots))?;
+
     tracing::warn!(
         index = header.index,
         revision = header.revision,
         "this server continues as the only member: writes that only the other servers had are lost. Never start those \
          again with their data"
     );
+
     let recovered = Recovered {
         hard_state,
         members: ConfState {

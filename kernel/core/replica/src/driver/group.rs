@@ -87,6 +87,7 @@ impl Driver {
                 return;
             }
         }
+
         // Any entry may use the reserve, since a deletion may follow it. Without room the entries are dropped; the leader sends
         // them again until there is room.
         if message.msg_type() == MessageType::MsgAppend && !message.entries.is_empty() {
@@ -96,6 +97,7 @@ impl Driver {
                 return;
             }
         }
+
         let from = message.from;
         // A heartbeat's commit index is one that this member has confirmed.
         let has_lost_entries = message.msg_type() == MessageType::MsgHeartbeat
@@ -105,6 +107,7 @@ impl Driver {
             // This is an older log, whose last entries may have been replaced since.
             message.commit = 0;
         }
+
         if let Err(error) = self.replica.step(message) {
             tracing::debug!(from, %error, "cannot use a member's message");
         }

@@ -120,12 +120,14 @@ impl Driver {
     pub fn open(config: &ReplicaConfig, send_message: SendMessage) -> Result<Self, OpenError> {
         std::fs::create_dir_all(&config.dir).map_err(io_error(&config.dir))?;
         let lock = Lock::take(&config.dir)?;
+
         let snapshots = config.dir.join(CHECKPOINTS);
         let dir = config.dir.join(LOG);
         for dir in [&snapshots, &dir] {
             std::fs::create_dir_all(dir).map_err(io_error(dir))?;
         }
         dir_sync::sync_with_parents(&config.dir).map_err(io_error(&config.dir))?;
+
         let reached = Watermark::read(&config.dir);
         let OnDisk {
             store,
@@ -139,6 +141,7 @@ impl Driver {
             (store, recovered)
         };
         let replica = Replica::new(config.member, store, recovered, Settings::seeded(rand::random()))?;
+
         let send_message = Arc::new(send_message);
         let mut driver = Driver {
             config: config.clone(),
@@ -172,6 +175,7 @@ impl Driver {
             pending_write: None,
             write_error: None,
         };
+
         driver.drain();
         driver.timing.follow(&driver.replica);
         driver.raise_watermark();
@@ -256,21 +260,25 @@ impl Driver {
                 let wait = || requests.recv_timeout(until.saturating_duration_since(Instant::now()));
                 self.slow_disk.while_idle(heartbeats, wait)
             };
+
             let ended = match first {
                 Ok(first) => self.take_in(std::iter::once(first).chain(requests.try_iter().take(MAX_BATCH))),
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
+
             if Instant::now() >= next_tick {
                 self.tick();
                 next_tick = Instant::now() + TICK;
             }
+
             self.finish_round(&publisher, ended.is_some());
             if let Some(reply) = ended {
                 drop((self, publisher));
                 let _ = reply.send(());
                 return;
             }
+
             self.trim_if_alone();
             self.checkpoint_if_due();
         }
@@ -335,6 +343,7 @@ impl Driver {
         let mut waiters = Vec::new();
         let mut heavy = 0;
         let mut ended = None;
+
         for request in requests {
             let Some(request) = self.accept(request) else { continue };
             match request {
@@ -378,6 +387,7 @@ impl Driver {
                 other => self.handle_group_request(other),
             }
         }
+
         if !waiters.is_empty() {
             self.propose(gathered, waiters);
         }

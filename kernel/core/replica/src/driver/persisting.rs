@@ -137,6 +137,7 @@ impl Driver {
                 None => return Ok(false),
             },
         };
+
         match self.write(&mut pending_write) {
             Ok(()) => {}
             Err(error) if is_full(&error) => {
@@ -147,6 +148,7 @@ impl Driver {
             }
             Err(error) => return Err(PersistError::Log(error)),
         }
+
         if let Some(outcome) = pending_write.outcome {
             self.send(outcome.messages);
             for (context, applied) in outcome.applied {
@@ -218,7 +220,8 @@ impl Driver {
 
     /// Records how far the log and the state have come. Callers are answered first, and do not wait for it.
     pub(super) fn raise_watermark(&mut self) {
-        let (last, store) = (self.watermark.last, self.replica.store());
+        let last = self.watermark.last;
+        let store = self.replica.store();
         let mark = Watermark {
             synced: self.log.end(),
             // After a start, the last entries are applied only once a leader is heard.
@@ -280,7 +283,8 @@ impl Driver {
         if self.background.is_busy() || !self.may_write_checkpoint() {
             return false;
         }
-        let (header, store) = (self.replica.header(), self.replica.store().clone());
+        let header = self.replica.header();
+        let store = self.replica.store().clone();
         let started = self.background.start(&self.snapshots, header, store, &self.config.keys);
         started.inspect_err(|error| self.note_failed_checkpoint(error)).is_ok()
     }

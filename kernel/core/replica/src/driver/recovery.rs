@@ -87,6 +87,7 @@ pub fn read_log(
         checkpoint_term: header.term,
         ..Recovered::default()
     };
+
     let last_index = |read: &Recovered| read.entries.last().map_or(read.checkpoint_index, |entry| entry.index);
     let mut has_gap = false;
     let mut scan = Scan::read(dir, reached.synced, keys, |batch| {
@@ -100,6 +101,7 @@ pub fn read_log(
             absorbed(&mut recovered, bytes);
         }
     })?;
+
     let last = last_index(&recovered);
     if has_gap || last < recovered.hard_state.commit.max(reached.applied) {
         let path = dir.to_owned();

@@ -124,7 +124,8 @@ impl HeartbeatThread {
         if !has_peers || self.0.as_ref().is_some_and(|thread| !thread.is_finished()) {
             return;
         }
-        let (disk, has_leader) = (Arc::downgrade(disk), has_leader.clone());
+        let disk = Arc::downgrade(disk);
+        let has_leader = has_leader.clone();
         let run = move || {
             while let Some(disk) = disk.upgrade()
                 && disk.has_peers.load(Ordering::Relaxed)

@@ -1,7 +1,7 @@
 //! The addresses of the servers, from their Member objects; until a server that has joined receives the state, from the
 //! join.
 use parking_lot::RwLock;
-use sampan_api::{Key, Object, Selection};
+use sampan_api::{Key, Object, Selection, views::MemberSpec};
 use sampan_state::Snapshot;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
@@ -29,10 +29,10 @@ impl Peer {
     pub fn of(object: &Object) -> Option<Self> {
         let spec = object.field_value("spec");
         Some(Peer {
-            id: spec["id"].as_u64()?,
+            id: spec[MemberSpec::ID].as_u64()?,
             name: object.metadata.name.clone(),
-            address: spec["address"].as_str()?.to_owned(),
-            standby: spec["standby"] == true,
+            address: spec[MemberSpec::ADDRESS].as_str()?.to_owned(),
+            standby: MemberSpec::new(&spec).standby() == Some(true),
         })
     }
 }

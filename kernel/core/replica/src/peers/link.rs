@@ -68,10 +68,12 @@ impl Link {
                 peers.lost(&waiting[0]);
                 continue;
             };
+
             let began = Instant::now();
             let Err(status) = self.stream_messages(&peers, &peer, &mut waiting, &mut messages).await else {
                 continue;
             };
+
             if began.elapsed() > MIN_REACHABLE {
                 backoff.reset();
                 last_error.clear();
@@ -82,11 +84,13 @@ impl Link {
                 tracing::info!(peer = peer.name, address = peer.address, why, "cannot reach a member");
                 last_error = why;
             }
+
             // Messages that the transport had taken may be lost, too.
             peers.unreachable(self.to);
             waiting.iter().for_each(|message| peers.lost(message));
             peers.absences.lock().insert(self.to, absence(&status));
             drop(peers);
+
             let jitter = rand::rng().random_range(0.5..1.5);
             tokio::time::sleep(backoff.failed().mul_f64(jitter)).await;
             // The messages queued meanwhile are outdated; Raft sends new ones.
@@ -112,6 +116,7 @@ impl Link {
         let mut answering = client.clone();
         let call = answering.messages(ReceiverStream::new(receiver));
         tokio::pin!(call);
+
         let mut header = Some(header(peers, self.to));
         loop {
             let mut chunk = PeerMessages {
@@ -129,17 +134,20 @@ impl Link {
                 chunk.messages.push(encoded.into());
             }
             debug_assert!(bytes <= MAX_MESSAGE_BYTES, "a chunk can be read");
+
             tokio::select! {
                 result = &mut call => return Err(end_of(result)),
                 sent = chunks.send(chunk) => if sent.is_err() {
                     return Err(end_of(call.await));
                 },
             }
+
             if generation != peers.credentials.generation() {
                 // The peer answers when it has taken all messages.
                 drop(chunks);
                 return call.await.map(drop);
             }
+
             tokio::select! {
                 result = &mut call => return Err(end_of(result)),
                 next = messages.recv() => match next {
@@ -147,6 +155,7 @@ impl Link {
                     None => return Ok(()),
                 },
             }
+
             let mut bytes = size(&waiting[0]);
             while waiting.len() < MAX_BATCH && bytes < MAX_BATCH_BYTES {
                 let Ok(next) = messages.try_recv() else { break };
@@ -158,7 +167,9 @@ impl Link {
 
     /// Sends the state in a call of its own, so that heartbeats are not delayed.
     fn send_state(&self, peers: &Arc<Peers>, client: &mut PeersClient<Channel>, message: Message) {
-        let (peers, to, client) = (peers.clone(), self.to, client.clone());
+        let peers = peers.clone();
+        let to = self.to;
+        let client = client.clone();
         spawn_loop(async move {
             let sent = stream_state(&peers, to, client, message).await;
             if let Err(status) = &sent {

@@ -3,7 +3,8 @@ use super::record::{begin, decode_at, find_next, was_complete};
 
 /// Reads bytes as the records of a plain and of an encrypted segment. Returns whether the first is valid.
 pub fn log_records(input: &[u8]) -> bool {
-    let (mut bytes, keys) = (input.to_vec(), crate::EncryptionKeys::default());
+    let mut bytes = input.to_vec();
+    let keys = crate::EncryptionKeys::default();
     keys.push(b"key");
     // A fuzzer finds no checksum, so the first record gets its own.
     let length = input.first_chunk().map_or(0, |length| u32::from_le_bytes(*length));

@@ -123,7 +123,8 @@ pub fn was_complete(bytes: &[u8], at: usize, expected: Option<u64>) -> bool {
 /// Returns the position of the next valid record after a position. The checksum is only calculated where the number is
 /// plausible, and for `budget` bytes in all. Beyond that a record cannot be ruled out, so the end is returned.
 pub fn find_next(bytes: &[u8], at: u64, next: u64, cipher: Option<&Cipher>, budget: &mut u64) -> Option<u64> {
-    let (coming, end) = (next..next.saturating_add(1 << 32), bytes.len() as u64);
+    let coming = next..next.saturating_add(1 << 32);
+    let end = bytes.len() as u64;
     for place in (at..end).step_by(8) {
         let (length, _, number) = frame(bytes.get(usize::try_from(place).ok()?..)?)?;
         // The invalid record counts, too: the caller has calculated its checksum.

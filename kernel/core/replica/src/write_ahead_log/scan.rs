@@ -56,6 +56,7 @@ impl Scan {
             keys: keys.clone(),
             cipher: None,
         };
+
         for (count, number) in numbers(dir).map_err(io_error(dir))?.into_iter().enumerate() {
             if scan.is_torn {
                 scan.note_damage(scan.current.bytes);
@@ -64,6 +65,7 @@ impl Scan {
             scan.ended.extend((count > 0).then_some(before));
             scan.read_current(&mut each)?;
         }
+
         if scan.current.end() < synced {
             let path = Segment::empty(dir, synced.segment).path;
             if path.exists() {
@@ -87,6 +89,7 @@ impl Scan {
         if let Err(error) = File::open(&path).and_then(|mut file| file.read_to_end(&mut bytes)) {
             self.damage.get_or_insert(Damage::of_read(&path, error)?);
         }
+
         self.cipher = self.keys.open(&bytes).map_err(io_error(&path))?;
         if self.cipher.is_some() {
             self.current.bytes = HEADER_BYTES as u64;
@@ -107,13 +110,16 @@ impl Scan {
             }
             Some(_) => self.note_damage(0),
         }
+
         // A payload can look like a record at every place, which would make the search quadratic.
         let mut budget = 1024 * bytes.len() as u64;
         loop {
             self.read_records(&bytes, each);
-            let (at, next) = (self.current.bytes, self.next.unwrap_or(0));
+            let at = self.current.bytes;
+            let next = self.next.unwrap_or(0);
             let end = usize::try_from(at).unwrap_or(usize::MAX);
             self.is_torn = bytes.iter().skip(end).any(|byte| *byte != 0);
+
             if self.is_torn
                 && let Some(later) = record::find_next(&bytes, at, next, self.cipher.as_ref(), &mut budget)
             {
@@ -134,7 +140,8 @@ impl Scan {
     fn read_records(&mut self, bytes: &[u8], each: &mut impl FnMut(Persisted)) {
         while let Some((found, record, end)) = record::decode_at(bytes, self.current.bytes, self.cipher.as_ref()) {
             if self.next.is_some_and(|next| next != found) {
-                let (path, offset) = (self.current.path.clone(), self.current.bytes);
+                let path = self.current.path.clone();
+                let offset = self.current.bytes;
                 self.damage.get_or_insert(Damage::RecordsMissing { path, offset });
             }
             if let Some(entry) = record.entries.last() {

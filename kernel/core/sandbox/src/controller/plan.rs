@@ -70,6 +70,7 @@ pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, InvalidAn
         );
         return Err(what);
     }
+
     let writes = plan
         .writes
         .into_iter()
@@ -85,6 +86,7 @@ pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, InvalidAn
         .wake_ups
         .iter()
         .map(|wake| (kernel_key(&wake.key), Duration::from_millis(wake.after_ms)));
+
     Ok(ControllerPlan {
         writes: writes.collect::<Result<_, _>>()?,
         events: events.collect(),
@@ -118,6 +120,7 @@ fn kernel_write(write: types::Write) -> Result<Write, InvalidAnswer> {
     if !is_custom {
         check_key(&key)?;
     }
+
     let object = |json: &str| -> Result<Object, InvalidAnswer> {
         let object = Object::from_json(json.as_bytes()).map_err(|error| InvalidAnswer(error.message))?;
         let own = if is_custom {
@@ -134,6 +137,7 @@ fn kernel_write(write: types::Write) -> Result<Write, InvalidAnswer> {
         }
         Ok(object)
     };
+
     let patch = |json: &str| -> Result<Value, InvalidAnswer> {
         if json.len() > MAX_OBJECT_BYTES {
             return Err(invalid!(
@@ -149,6 +153,7 @@ fn kernel_write(write: types::Write) -> Result<Write, InvalidAnswer> {
             Err(invalid!("the patch is not a JSON object"))
         }
     };
+
     let operation = match &write.operation {
         types::Operation::Create(json) => Operation::Create(object(json)?),
         types::Operation::Replace(json) => Operation::Replace(object(json)?),
@@ -160,6 +165,7 @@ fn kernel_write(write: types::Write) -> Result<Write, InvalidAnswer> {
     if key.name.is_empty() && !matches!(operation, Operation::Create(_)) {
         return Err(invalid!("a key of {} has no name", key.resource));
     }
+
     Ok(Write {
         key,
         operation,

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 
 /// Checks a placement against the requested pods. Returns what is wrong with it.
 pub fn placement(pods: &[Pod], groups: &[PodGroup], placed: &Placement) -> Result<(), InvalidAnswer> {
-    let (asked, answered) = (pods.len(), placed.nodes.len());
+    let asked = pods.len();
+    let answered = placed.nodes.len();
     if answered > asked {
         return Err(invalid!("{answered} nodes for {asked} pods"));
     }
@@ -32,14 +33,16 @@ fn reasons(placed: &Placement) -> Result<(), InvalidAnswer> {
             None => return Err(invalid!("a reason for pod {}, which has a node", unplaced.pod)),
         }
         if placed.refusals.get(unplaced.refusal as usize).is_none() {
-            let (number, all) = (unplaced.refusal, placed.refusals.len());
+            let number = unplaced.refusal;
+            let all = placed.refusals.len();
             return Err(invalid!("refusal {number} of {all} for pod {}", unplaced.pod));
         }
     }
     match without.next() {
         Some((pod, _)) => Err(invalid!("pod {pod} has neither a node nor a reason")),
         None if placed.refusals.len() > placed.unplaced.len() => {
-            let (refusals, pods) = (placed.refusals.len(), placed.unplaced.len());
+            let refusals = placed.refusals.len();
+            let pods = placed.unplaced.len();
             Err(invalid!("{refusals} refusals for {pods} pods without a node"))
         }
         None => Ok(()),
@@ -48,10 +51,8 @@ fn reasons(placed: &Placement) -> Result<(), InvalidAnswer> {
 
 /// Checks that a group is answered as a whole, with enough places or none.
 fn whole(group: &PodGroup, placed: &Placement) -> Result<(), InvalidAnswer> {
-    let (first, end) = (
-        group.first as usize,
-        (group.first as usize).saturating_add(group.count as usize),
-    );
+    let first = group.first as usize;
+    let end = (group.first as usize).saturating_add(group.count as usize);
     let answered = placed.nodes.len();
     if answered <= first {
         return Ok(());

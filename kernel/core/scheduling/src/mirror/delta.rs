@@ -66,6 +66,7 @@ pub fn changes(mirror: &Mirror, dirty: &DirtySet, symbols: usize) -> Vec<Changes
     for named in mirror.symbols.named_from(symbols) {
         batches.next_change().symbols.push(named);
     }
+
     for name in &dirty.namespaces {
         match mirror.namespaces.get(*name) {
             Some(namespace) => batches.next_change().namespaces.push(namespace.clone()),

@@ -153,6 +153,7 @@ impl Mirror {
             }
             return;
         }
+
         for text in [nodes::CORDON, nodes::NOT_READY] {
             self.symbols.number(text);
         }
@@ -160,6 +161,7 @@ impl Mirror {
         if change == nodes::Change::None {
             return;
         }
+
         self.dirty.nodes.insert(id);
         let name = &object.metadata.name;
         if change == nodes::Change::New {
@@ -171,6 +173,7 @@ impl Mirror {
             self.dirty.pods.extend(pods);
             self.dirty.nominations.extend(self.pods.nominated_for(name));
         }
+
         self.cluster_events = self.cluster_events.and(match change {
             nodes::Change::New => ClusterEvents::NODE_ADDED,
             nodes::Change::Roomier => ClusterEvents::CAPACITY_FREED.and(ClusterEvents::NODE_CHANGED),
@@ -220,7 +223,8 @@ impl Mirror {
     }
 
     fn relate(&mut self, concerns: impl Fn(&ClassEntry) -> bool) {
-        let (siblings, symbols) = (&self.siblings, &mut self.symbols);
+        let siblings = &self.siblings;
+        let symbols = &mut self.symbols;
         let mut changed = Vec::new();
         for (id, class) in self.classes.entries_mut().filter(|(_, class)| concerns(class)) {
             let found = siblings.of(&class.namespace, &class.labels, class.owner.as_deref(), symbols);
@@ -240,7 +244,8 @@ impl Mirror {
         let (info, new) = self.readings.read(object, &mut self.symbols, &mut self.classes);
         if let Some(id) = new {
             self.dirty.classes.insert(id);
-            let (siblings, symbols) = (&self.siblings, &mut self.symbols);
+            let siblings = &self.siblings;
+            let symbols = &mut self.symbols;
             if let Some(class) = self.classes.get_mut(id) {
                 class.wire.siblings = siblings.of(&class.namespace, &class.labels, class.owner.as_deref(), symbols);
                 self.topology_keys

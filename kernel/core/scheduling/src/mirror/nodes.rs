@@ -118,10 +118,12 @@ impl Nodes {
         let Some(id) = known.or_else(|| self.numbers.allocate().map(NodeId)) else {
             return (NodeId::NONE, Change::None);
         };
+
         let labels = named(&object.metadata.labels, symbols);
         let wire = read(id, object, choose(&labels, &self.label_keys, symbols), symbols);
         self.over_label_limit.remove(&id);
         self.over_label_limit.extend((labels.len() > MAX_LABELS).then_some(id));
+
         let Some(entry) = self.entries.get_mut(&id) else {
             let name: Arc<str> = name.into();
             self.by_name.insert(name.clone(), id);
@@ -137,6 +139,7 @@ impl Nodes {
             );
             return (id, Change::New);
         };
+
         let change = match compare(&entry.wire, &wire) {
             Change::None | Change::Less if entry.labels != labels => Change::PodInfo,
             change => change,
@@ -167,7 +170,8 @@ impl Nodes {
 fn compare(old: &wire::Node, new: &wire::Node) -> Change {
     let info = |node: &wire::Node| (node.unschedulable, node.ready);
     let more = |old: u64, new: u64| new > old;
-    let (was, is) = (old.allocatable, new.allocatable);
+    let was = old.allocatable;
+    let is = new.allocatable;
     let has_grown = more(was.milli_cpu, is.milli_cpu)
         || more(was.memory, is.memory)
         || more(was.ephemeral_storage, is.ephemeral_storage)
@@ -190,6 +194,7 @@ fn read(NodeId(id): NodeId, object: &Object, labels: Vec<wire::Label>, symbols: 
     let status: NodeStatus = object.field("status").unwrap_or_default();
     let has = Amounts::of(status.allocatable.or(status.capacity).unwrap_or_default()).unwrap_or_default();
     let ready = |c: &k8s_openapi::api::core::v1::NodeCondition| c.type_ == "Ready" && c.status == "True";
+
     let mut taints = spec.taints.unwrap_or_default();
     if taints.len() > MAX_LABELS {
         // `NoExecute` sorts first, and `PreferNoSchedule` last.
@@ -198,6 +203,7 @@ fn read(NodeId(id): NodeId, object: &Object, labels: Vec<wire::Label>, symbols: 
             taints[MAX_LABELS - 1].key = MORE_TAINTS.to_owned();
         }
     }
+
     let mut images: Vec<wire::Image> = Vec::new();
     for image in status.images.into_iter().flatten() {
         let kib = u32::try_from(image.size_bytes.unwrap_or_default().max(0) / 1024).unwrap_or(u32::MAX);
@@ -211,6 +217,7 @@ fn read(NodeId(id): NodeId, object: &Object, labels: Vec<wire::Label>, symbols: 
             images.push(wire::Image { name, kib });
         }
     }
+
     wire::Node {
         id,
         name: symbols.number(&object.metadata.name),

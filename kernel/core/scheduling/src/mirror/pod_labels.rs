@@ -36,7 +36,8 @@ impl Mirror {
     /// Processes a class that is new or has other siblings.
     pub(super) fn note_class(&mut self, id: ClassId) {
         let Some(class) = self.classes.get(id) else { return };
-        let (keys, is_over_limit) = (keys_of(&class.wire), class.many_labels.is_some());
+        let keys = keys_of(&class.wire);
+        let is_over_limit = class.many_labels.is_some();
         self.note_selector_keys(keys);
         if is_over_limit {
             self.pod_labels.over_limit.insert(id);

@@ -24,6 +24,7 @@ impl Mirror {
             .as_deref()
             .filter(|_| facts.node.is_empty())
             .map(Arc::from);
+
         let Some(id) = self.pods.number(key) else {
             let entry = PodEntry {
                 key: key.clone(),
@@ -36,10 +37,12 @@ impl Mirror {
             };
             return self.add(entry);
         };
+
         let known = self.pods.get(id)?;
         if known.revision > at {
             return None;
         }
+
         let mut next = place(facts);
         // The time of the binding is close enough to the start time: it need not be sent again.
         if let (
@@ -52,6 +55,7 @@ impl Mirror {
         {
             *start = *was;
         }
+
         if known.place == next && known.class == info.class && known.nominated == nominated {
             self.pods.note(id, info, at);
             return Some(id);
@@ -61,7 +65,9 @@ impl Mirror {
     }
 
     fn add(&mut self, entry: PodEntry) -> Option<PodId> {
-        let (class, waits, awaited) = (entry.class, entry.place == Place::Waiting, entry.nominated.is_some());
+        let class = entry.class;
+        let waits = entry.place == Place::Waiting;
+        let awaited = entry.nominated.is_some();
         let id = self.pods.add(entry)?;
         self.classes.take(class);
         if awaited {
@@ -77,7 +83,9 @@ impl Mirror {
 
     fn change(&mut self, id: PodId, info: &Arc<PodInfo>, next: Place, nominated: Option<Arc<str>>, at: Revision) {
         let Some(known) = self.pods.get(id) else { return };
-        let (class, before, was_nominated) = (known.class, known.place.clone(), known.nominated.clone());
+        let class = known.class;
+        let before = known.place.clone();
+        let was_nominated = known.nominated.clone();
         self.count(id, false);
         self.classes.take(info.class);
         self.classes.release_pod(class);

@@ -7,7 +7,10 @@ use crate::{
     symbols::Symbols,
 };
 use k8s_openapi::{api::policy::v1::PodDisruptionBudgetSpec, apimachinery::pkg::apis::meta::v1::LabelSelector};
-use sampan_api::{Key, Object, json::FieldValue};
+use sampan_api::{
+    Key, Object,
+    views::{PodDisruptionBudgetStatus, ReplicationControllerSpec},
+};
 use sampan_sandbox::scheduler::{self as wire, MAX_LABELS};
 use serde::Deserialize;
 use std::{
@@ -82,6 +85,8 @@ impl Budgets {
         let spec: PodDisruptionBudgetSpec = object.field("spec").unwrap_or_default();
         // The type of the whole status fails on a condition without a time.
         let status = object.field_value("status");
+        let status = PodDisruptionBudgetStatus::new(&status);
+
         let known = self.by_key.get(key).copied();
         let id = known.or_else(|| self.numbers.allocate())?;
         let selected = spec.selector.map(|given| selector(&given, symbols).unwrap_or_default());
@@ -91,14 +96,12 @@ impl Budgets {
                 id,
                 namespace: symbols.number(&key.namespace),
                 selector: selected,
-                allowed: i32::try_from(status["disruptionsAllowed"].number()).unwrap_or_default(),
+                allowed: i32::try_from(status.disruptions_allowed()).unwrap_or_default(),
                 disrupted: Vec::new(),
             },
-            disrupted: status["disruptedPods"]
-                .entries()
-                .map(|(name, _)| name.clone())
-                .collect(),
+            disrupted: status.disrupted_pods().keys().map(str::to_owned).collect(),
         };
+
         self.by_key.insert(key.clone(), id);
         self.entries.insert(id, entry);
         Some(id)
@@ -206,7 +209,8 @@ impl DefaultSelectors {
         let selector = spec
             .and_then(|spec| spec.selector)
             .filter(|selector| !selector.is_empty());
-        let (counts, mut changed) = (self.counts.entry(key.namespace.to_string()).or_default(), Vec::new());
+        let counts = self.counts.entry(key.namespace.to_string()).or_default();
+        let mut changed = Vec::new();
         let before = self.services.remove(key);
         if let Some(selector) = selector {
             let count = counts.entry(selector.clone()).or_default();
@@ -252,7 +256,9 @@ impl DefaultSelectors {
             return false;
         }
         let spec: OwnerSpec = if object.kind == "ReplicationController" {
-            let spec = serde_json::json!({"selector": {"matchLabels": object.field_value("spec")["selector"]}});
+            let spec = object.field_value("spec");
+            let labels = ReplicationControllerSpec::new(&spec).selector();
+            let spec = serde_json::json!({"selector": {"matchLabels": labels.json()}});
             serde_json::from_value(spec).unwrap_or_default()
         } else {
             object.field("spec").unwrap_or_default()
@@ -270,7 +276,8 @@ impl DefaultSelectors {
         owner: Option<&str>,
         symbols: &mut Symbols,
     ) -> Option<Selector> {
-        let (services, mut all) = (self.candidates(namespace, labels), Vec::new());
+        let services = self.candidates(namespace, labels);
+        let mut all = Vec::new();
         for service in services.into_iter().filter(|service| selects(service, labels)) {
             all.extend(select_labels(service, symbols));
         }

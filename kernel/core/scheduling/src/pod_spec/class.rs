@@ -29,10 +29,12 @@ pub fn read(
 ) -> Result<(wire::PodClass, Option<String>), LimitExceeded> {
     let (asks, scored_cpu, scored_memory) =
         resources::of_pod(spec).map_err(|error| LimitExceeded(error.to_string()))?;
+
     let none = Affinity::default();
     let affinity = spec.affinity.as_ref().unwrap_or(&none);
     let constraints = spec.topology_spread_constraints.as_deref().unwrap_or_default();
     let (required_nodes, pinned) = required_nodes(affinity, constraints.is_empty(), symbols)?;
+
     let mut class = wire::PodClass {
         id: 0,
         namespace: symbols.number(namespace),
@@ -57,6 +59,7 @@ pub fn read(
         spread: Vec::new(),
         images: images(spec, symbols),
     };
+
     check("labels of the node selector", class.node_selector.len(), MAX_LABELS)?;
     check("extended resources", class.extended.len(), MAX_ITEMS)?;
     near(affinity, &mut class, symbols)?;
@@ -107,6 +110,7 @@ fn required_nodes(
     let Some(required) = node.and_then(|n| n.required_during_scheduling_ignored_during_execution.as_ref()) else {
         return Ok((None, None));
     };
+
     let terms = &required.node_selector_terms;
     if let [term] = terms.as_slice()
         && may_pin
@@ -122,6 +126,7 @@ fn required_nodes(
         };
         return Ok((rest, Some(name)));
     }
+
     let mut all = Vec::new();
     for term in terms {
         all.extend(select::node_terms(term, symbols)?);
@@ -185,6 +190,7 @@ fn near(affinity: &Affinity, class: &mut wire::PodClass, symbols: &mut Symbols) 
         };
         all.iter().map(one).collect::<Result<Vec<_>, LimitExceeded>>()
     };
+
     if let Some(to) = &affinity.pod_affinity {
         let terms = to.required_during_scheduling_ignored_during_execution.as_deref();
         class.affinity = required_pods("terms of pod affinity", terms.unwrap_or_default(), symbols)?;

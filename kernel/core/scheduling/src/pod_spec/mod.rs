@@ -160,6 +160,7 @@ fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodIn
         Some(error) => Err(error),
         None => class::read(&spec, &meta.namespace, &meta.labels, owner(object), symbols),
     };
+
     let exceeded = read.as_ref().err().cloned();
     let read = read.or_else(|_| class::reduced(&spec, object, symbols).map(|class| (class, None)));
     let (class, pinned, new, refused) = match read {
@@ -185,6 +186,7 @@ fn info(object: &Object, symbols: &mut Symbols, classes: &mut Classes) -> (PodIn
         }
         Err(error) => (ClassId::NONE, None, None, Some(error)),
     };
+
     let info = PodInfo {
         class,
         gated: spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty()),

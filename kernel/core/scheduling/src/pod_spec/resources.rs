@@ -71,7 +71,8 @@ impl Amounts {
     /// Combines two sets of amounts by a rule.
     fn with(mut self, other: &Amounts, rule: impl Fn(u64, u64) -> u64) -> Self {
         let rule = |a: u64, b: u64| rule(a, b).min(MAX_AMOUNT);
-        let (mine, theirs) = (&mut self.resources, other.resources);
+        let mine = &mut self.resources;
+        let theirs = other.resources;
         mine.milli_cpu = rule(mine.milli_cpu, theirs.milli_cpu);
         mine.memory = rule(mine.memory, theirs.memory);
         mine.ephemeral_storage = rule(mine.ephemeral_storage, theirs.ephemeral_storage);
@@ -98,7 +99,9 @@ impl resources::Amount for Amounts {
 /// # Errors
 /// If a value is not a quantity.
 pub fn of_pod(spec: &PodSpec) -> Result<(Amounts, u64, u64), ParseQuantityError> {
-    let (mut peak, mut assumed_cpu, mut assumed_memory) = (Peak::default(), 0, 0);
+    let mut peak = Peak::default();
+    let mut assumed_cpu = 0;
+    let mut assumed_memory = 0;
     let own = spec.resources.as_ref().and_then(|own| own.requests.as_ref());
     for requests in spec.containers.iter().map(container_requests) {
         let lacks = |name: &str| !requests.contains_key(name) && own.is_none_or(|own| !own.contains_key(name));

@@ -102,10 +102,8 @@ fn alternatives(
 
 pub fn pod_term(term: &PodAffinityTerm, symbols: &mut Symbols) -> Result<PodTerm, LimitExceeded> {
     let mut read = |given: Option<&LabelSelector>| given.map(|given| selector(given, symbols)).transpose();
-    let (namespace_selector, selector) = (
-        read(term.namespace_selector.as_ref())?,
-        read(term.label_selector.as_ref())?,
-    );
+    let namespace_selector = read(term.namespace_selector.as_ref())?;
+    let selector = read(term.label_selector.as_ref())?;
     let mut numbers = |texts: Option<&Vec<String>>| {
         let texts = texts.map(Vec::as_slice).unwrap_or_default();
         check("namespaces or label keys of a term", texts.len(), MAX_ITEMS)?;

@@ -142,7 +142,8 @@ impl Queue {
     /// Returns the numbers of pods that are ready, that back off, and that wait for something to change.
     pub fn lengths(&self) -> [usize; 3] {
         let parked: usize = self.parked.values().map(BTreeSet::len).sum();
-        let (ready, backing_off) = (self.ready.len(), self.later.len().saturating_sub(parked));
+        let ready = self.ready.len();
+        let backing_off = self.later.len().saturating_sub(parked);
         [ready, backing_off, self.pods.len().saturating_sub(ready + backing_off)]
     }
 
@@ -192,6 +193,7 @@ impl Queue {
         let mut members: Vec<PodId> = self.members(group).filter(|id| !held(id)).collect();
         members.truncate(MAX_PODS);
         let there = needs.bound.saturating_add(members.len() as u32);
+
         if there < needs.least {
             self.group_timeouts.end(group);
             for id in members {
@@ -203,10 +205,12 @@ impl Queue {
         if taken.pods.len() + members.len() > MAX_PODS {
             return false;
         }
+
         match needs.timeout.filter(|_| needs.bound < needs.least) {
             Some(timeout) => self.group_timeouts.begin(group, now + timeout),
             None => self.group_timeouts.end(group),
         }
+
         members.sort_by_key(|id| self.pods.get(id).map(|pod| pod.place));
         taken.groups.push(PodGroup {
             first: taken.pods.len() as u32,

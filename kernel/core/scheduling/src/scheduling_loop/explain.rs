@@ -96,7 +96,8 @@ impl SchedulingLoop {
     /// Says why the shadow prefers the second node to the first.
     pub(super) fn preference(&self, explained: &Explanation, nodes: [NodeId; 2]) -> Option<String> {
         let find = |node: NodeId| explained.verdicts.iter().find(|verdict| verdict.node == node.0);
-        let (own, other) = (self.verdict(find(nodes[1])?), self.verdict(find(nodes[0])?));
+        let own = self.verdict(find(nodes[1])?);
+        let other = self.verdict(find(nodes[0])?);
         if !other.against.is_empty() {
             return Some(format!("the shadow excludes {}: ", other.node) + &other.against.join(", "));
         }

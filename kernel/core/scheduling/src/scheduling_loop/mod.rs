@@ -273,11 +273,13 @@ impl SchedulingLoop {
         {
             self.forget(id);
         }
+
         let waits = facts.node.is_empty();
         let has_claims = self.claimants.track(key, (waits && !ended).then_some(object), at);
         if ended {
             return;
         }
+
         let info = if has_claims {
             self.read_claimant(object)
         } else {
@@ -289,12 +291,14 @@ impl SchedulingLoop {
             let message = format!("plugins receive {MAX_LABELS} of its labels, first those that selectors name");
             self.report_limit(key, &message);
         }
+
         if waits && (info.gated || *info.scheduler != *self.slot) {
             if let Some(id) = self.mirror.pods.number(key) {
                 self.forget(id);
             }
             return;
         }
+
         match self.mirror.pod(key, object, &info, &facts, at) {
             Some(id) if waits => self.queue.put(id, &info),
             Some(id) => {

@@ -132,6 +132,7 @@ impl SchedulingLoop {
         let Some(member) = self.instances.active.as_ref().map(|running| running.member.clone()) else {
             return refused("no scheduler plugin is active, and the built-in scheduler cannot be recorded");
         };
+
         self.distribute_changes();
         let state = self.replica.snapshot();
         let object = state.get(&Key::new(plugin::RESOURCE, "", &member.name));
@@ -146,6 +147,7 @@ impl SchedulingLoop {
             at_ms: self.replica.now_millis(),
             ..Header::default()
         };
+
         let (recorder, lines) = Recorder::begin(&self.mirror, header.of_this_version(), ask.decisions);
         self.recorder = Some(recorder);
         Ok(lines)

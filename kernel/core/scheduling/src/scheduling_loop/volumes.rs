@@ -88,10 +88,8 @@ impl Claimants {
 
     /// Returns the pods that must be read again, in the order of their last changes.
     pub fn take_stale(&mut self) -> Vec<(Key, Arc<Object>, Revision)> {
-        let (all, stale) = (
-            std::mem::take(&mut self.all_stale),
-            std::mem::take(&mut self.stale_claims),
-        );
+        let all = std::mem::take(&mut self.all_stale);
+        let stale = std::mem::take(&mut self.stale_claims);
         let pods = self
             .pods
             .iter()
@@ -137,7 +135,8 @@ impl SchedulingLoop {
 
     /// Returns the writes that reserve the volumes of pods on their nodes.
     pub(super) fn reserve_volumes(&self, places: &[(PodId, String)]) -> (Vec<Write>, Reservation) {
-        let (mut writes, mut result) = (Vec::new(), Reservation::Complete);
+        let mut writes = Vec::new();
+        let mut result = Reservation::Complete;
         for (id, node) in places {
             let Some(pod) = self.claimant(*id) else { continue };
             match self.volumes.reserve(pod, node, &self.replica.snapshot(), &mut writes) {

@@ -9,7 +9,11 @@ use crate::{
     scheduling_loop::{SchedulingLoop, metrics, volumes::Reservation},
 };
 use sampan_api::{
-    ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding, pod_model::conditions, time::Timestamp,
+    ApiError, Operation, Plan, Reason, Revision, Write,
+    plan::Binding,
+    pod_model::conditions,
+    time::Timestamp,
+    views::{PodCondition, PodStatus},
 };
 use sampan_plugin_host::reconcile_span;
 use sampan_sandbox::scheduler::{NodeId, PodId, Unplaced};
@@ -30,60 +34,30 @@ enum Step {
     Report,
 }
 
+/// The plans of one Raft entry, and the purpose of each.
+#[derive(Default)]
+struct Batch {
+    plans: Vec<Plan>,
+    steps: Vec<Step>,
+}
+
+impl Batch {
+    fn push(&mut self, plan: Plan, step: Step) {
+        self.plans.push(plan);
+        self.steps.push(step);
+    }
+}
+
 impl SchedulingLoop {
     pub(super) fn commit_placement(&mut self, question: &PlacementRequest, answer: PlacementResponse, term: u64) {
-        let (mut steps, mut plans, mut mistakes) = (Vec::new(), Vec::new(), Vec::new());
-        let (now, mut groups) = (self.replica.now(), HashSet::new());
-        let (mut first, mut unplaced) = (0, answer.placement.unplaced.iter().peekable());
-        for unit in &question.call.units {
-            let nodes = answer.placement.nodes.get(first..first + unit.pods.len());
-            first += unit.pods.len();
-            let Some(nodes) = nodes else {
-                // The plugin has not answered for these yet.
-                unit.pods.iter().for_each(|id| self.queue.again(*id));
-                continue;
-            };
-            let places = places(&self.mirror, unit, nodes);
-            // A second write of a group's status would conflict with the first.
-            let phase_write = self.group_phase_write(unit, !places.is_empty());
-            let phase_write = phase_write.filter(|write| groups.insert((write.key.clone(), places.is_empty())));
-            if !places.is_empty() {
-                let (mut writes, reservation) = self.reserve_volumes(&places);
-                if reservation == Reservation::Complete {
-                    let mut plan = self.binding(&places, &answer.policy);
-                    plan.writes.append(&mut writes);
-                    plan.writes.extend(phase_write);
-                    plans.push(plan);
-                    steps.push(Step::Bind(places));
-                } else {
-                    let postpone = |(id, node)| self.postpone(id, node, reservation, &mut writes);
-                    for (plan, step) in places.into_iter().filter_map(postpone) {
-                        plans.push(plan);
-                        steps.push(step);
-                    }
-                }
-                // Pods of a group that share a new claim follow the first one to its node at the next attempt.
-                if !writes.is_empty() {
-                    plans.push(Plan::from(writes));
-                    steps.push(Step::Report);
-                }
-            } else if let Some(write) = phase_write {
-                plans.push(Plan::from(write));
-                steps.push(Step::Report);
-            }
-            while let Some(one) = unplaced.next_if(|one| (one.pod as usize) < first) {
-                let Some(pod) = question.pods.get(one.pod as usize) else {
-                    continue;
-                };
-                for (plan, step) in self.unplaced(pod.id(), one, &answer, now) {
-                    plans.push(plan);
-                    steps.push(step);
-                }
-            }
-        }
+        let now = self.replica.now();
+        let Batch { plans, steps } = self.plan_placement(question, &answer, now);
+
         let committed = self.commit(term, plans);
         let results = count_results(&steps, committed.as_deref().unwrap_or_default(), &answer);
         metrics::attempted(&self.slot, results, answer.took, self.replica.now() - now);
+
+        let mut mistakes = Vec::new();
         match committed {
             Ok(results) => {
                 for (step, result) in steps.into_iter().zip(results) {
@@ -95,8 +69,74 @@ impl SchedulingLoop {
         self.mirror
             .mark_uncertain(&answer.uncertain_pods, answer.with_nominations);
         self.reject(&mistakes);
+
         let cluster_events = self.mirror.take_cluster_events();
         self.queue.wake(cluster_events);
+    }
+
+    /// Turns the plugin's answer into plans, unit by unit.
+    fn plan_placement(&mut self, question: &PlacementRequest, answer: &PlacementResponse, now: Instant) -> Batch {
+        let mut batch = Batch::default();
+        let mut groups = HashSet::new();
+        let mut unplaced = answer.placement.unplaced.iter().peekable();
+        let mut first = 0;
+
+        for unit in &question.call.units {
+            let nodes = answer.placement.nodes.get(first..first + unit.pods.len());
+            first += unit.pods.len();
+            let Some(nodes) = nodes else {
+                // The plugin has not answered for these yet.
+                unit.pods.iter().for_each(|id| self.queue.again(*id));
+                continue;
+            };
+
+            let places = places(&self.mirror, unit, nodes);
+            // A second write of a group's status would conflict with the first.
+            let phase_write = self.group_phase_write(unit, !places.is_empty());
+            let phase_write = phase_write.filter(|write| groups.insert((write.key.clone(), places.is_empty())));
+            if !places.is_empty() {
+                self.plan_placed(places, phase_write, &answer.policy, &mut batch);
+            } else if let Some(write) = phase_write {
+                batch.push(Plan::from(write), Step::Report);
+            }
+
+            while let Some(one) = unplaced.next_if(|one| (one.pod as usize) < first) {
+                let Some(pod) = question.pods.get(one.pod as usize) else {
+                    continue;
+                };
+                for (plan, step) in self.unplaced(pod.id(), one, answer, now) {
+                    batch.push(plan, step);
+                }
+            }
+        }
+        batch
+    }
+
+    /// Binds the pods of a unit that have nodes, or postpones them until they have their volumes.
+    fn plan_placed(
+        &mut self,
+        places: Vec<(PodId, String)>,
+        phase_write: Option<Write>,
+        policy: &str,
+        batch: &mut Batch,
+    ) {
+        let (mut writes, reservation) = self.reserve_volumes(&places);
+        if reservation == Reservation::Complete {
+            let mut plan = self.binding(&places, policy);
+            plan.writes.append(&mut writes);
+            plan.writes.extend(phase_write);
+            return batch.push(plan, Step::Bind(places));
+        }
+
+        let postpone = |(id, node)| self.postpone(id, node, reservation, &mut writes);
+        for (plan, step) in places.into_iter().filter_map(postpone) {
+            batch.push(plan, step);
+        }
+
+        // Pods of a group that share a new claim follow the first one to its node at the next attempt.
+        if !writes.is_empty() {
+            batch.push(Plan::from(writes), Step::Report);
+        }
     }
 
     /// Handles a pod that has a node, but not its volumes. Adds its nomination to `writes`, or returns its preemption.
@@ -148,12 +188,14 @@ impl SchedulingLoop {
             victims: decision.victims.len(),
             never: self.mirror.pods.get(id).is_some_and(|pod| !pod.info.may_preempt),
         };
+
         self.unplaced_pods.insert(id, &why.turned_down, now);
         let message = match self.unplaced_pods.starved.get(&id) {
             Some(note) => format!("{} {note}", refusal::summary(why, &self.mirror.symbols)),
             None => self.refusal_message(why, &preemption, &answer.policy) + &self.volume_note(id),
         };
         self.queue.park(id, self.wake_events(why, &answer.policy), now);
+
         let mut steps = self.end_nominations(id, node.as_deref());
         // The users of its claims go first: the room that they leave may spare the plugin's victims.
         let victims = self.victims_for_claims(id);
@@ -185,16 +227,20 @@ impl SchedulingLoop {
         let _span = reconcile_span(&self.slot, key, None);
         tracing::debug!(why = message, "the pod waits");
         self.events.warning_once(key, "FailedScheduling", message);
+
         let pod = self.replica.snapshot().get(key)?;
         let status = pod.field_value("status");
         // The timeout of a pod group puts its own words before the message.
         let is_reported = conditions::find(&status, "PodScheduled").is_some_and(|known| {
-            known["observedGeneration"] == pod.metadata.generation
-                && known["message"].as_str().is_some_and(|known| known.ends_with(message))
+            known[PodCondition::OBSERVED_GENERATION] == pod.metadata.generation
+                && known[PodCondition::MESSAGE]
+                    .as_str()
+                    .is_some_and(|known| known.ends_with(message))
         });
-        if is_reported && status["nominatedNodeName"].as_str() == node {
+        if is_reported && status[PodStatus::NOMINATED_NODE_NAME].as_str() == node {
             return None;
         }
+
         self.waiting(id, message, json!({ "nominatedNodeName": node }))
             .map(Plan::from)
     }
@@ -205,14 +251,17 @@ impl SchedulingLoop {
         let key = &self.mirror.pods.get(id)?.key;
         let pod = self.replica.snapshot().get(key);
         let pod = pod.filter(|pod| pod_state::PodState::of(pod).node.is_empty())?;
-        let (status, generation) = (pod.field_value("status"), pod.metadata.generation);
+        let status = pod.field_value("status");
+        let generation = pod.metadata.generation;
+
         let waiting = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message,
             "observedGeneration": generation, "lastTransitionTime": Timestamp::from_millis(self.replica.now_millis())});
         let mut all = conditions::all(&status).to_vec();
         conditions::set(&mut all, waiting);
-        patch["conditions"] = all.into();
-        patch["phase"] = status["phase"].as_str().unwrap_or("Pending").into();
-        patch["observedGeneration"] = generation.into();
+
+        patch[PodStatus::CONDITIONS] = all.into();
+        patch[PodStatus::PHASE] = status[PodStatus::PHASE].as_str().unwrap_or("Pending").into();
+        patch[PodStatus::OBSERVED_GENERATION] = generation.into();
         let write = Write::new(key.clone(), Operation::MergeStatus(json!({ "status": patch })));
         Some(write.expecting(pod.metadata.resource_version))
     }
@@ -273,7 +322,8 @@ impl SchedulingLoop {
 
     /// Retries a pod that did not get its node. A plugin that insists on a node without room starves the pod.
     fn retry_later(&mut self, id: PodId, node: &str) {
-        let (mirror, now) = (&self.mirror, self.replica.now());
+        let mirror = &self.mirror;
+        let now = self.replica.now();
         let node = mirror.nodes.number(node).and_then(|node| mirror.nodes.get(node));
         let chosen = mirror.waiting(id).zip(node);
         if chosen.is_some_and(|(pod, node)| !starvation::has_room(mirror, &pod, node)) {
@@ -325,7 +375,8 @@ fn count_results(
     results: &[Result<Committed, ApiError>],
     answer: &PlacementResponse,
 ) -> [(&'static str, usize); 3] {
-    let (mut bound, mut refused) = (0, 0);
+    let mut bound = 0;
+    let mut refused = 0;
     for (at, step) in steps.iter().enumerate() {
         match (step, results.get(at)) {
             (Step::Bind(places), Some(Ok(_))) => bound += places.len(),

@@ -50,7 +50,9 @@ pub struct FailureBisector {
 impl Call {
     /// Creates a call from pods in their order, and the groups among them.
     pub fn new(pods: &[PodId], groups: &[PodGroup]) -> Self {
-        let (mut units, mut groups, mut at) = (Vec::new(), groups.iter(), 0);
+        let mut units = Vec::new();
+        let mut groups = groups.iter();
+        let mut at = 0;
         let mut group = groups.next();
         while at < pods.len() {
             let (count, least) = match group {
@@ -78,7 +80,8 @@ impl Call {
     }
 
     pub fn groups(&self) -> Vec<PodGroup> {
-        let (mut first, mut groups) = (0, Vec::new());
+        let mut first = 0;
+        let mut groups = Vec::new();
         for unit in &self.units {
             let count = unit.pods.len() as u32;
             groups.extend(unit.least.map(|least| PodGroup { first, count, least }));
@@ -107,6 +110,7 @@ impl FailureBisector {
                 return BisectResult::Policy;
             }
         }
+
         if call.units.len() == 1 && !call.is_repetition {
             // At the front, since any other call would use the fresh instance first.
             self.calls.push_front(Call {
@@ -119,6 +123,7 @@ impl FailureBisector {
         if call.units.len() < 2 {
             return call.units.pop().map_or(BisectResult::Policy, BisectResult::Unit);
         }
+
         self.last += 1;
         let second = call.units.split_off(call.units.len() / 2);
         for units in [call.units, second] {

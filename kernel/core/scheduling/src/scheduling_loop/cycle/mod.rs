@@ -74,6 +74,7 @@ impl SchedulingLoop {
             check::names(mirror, pods, &placement)?;
             Ok((placement, running.member.digest.clone(), took))
         });
+
         let (placement, policy, took) = match asked {
             Some(Ok(placed)) => {
                 if let Some(recorder) = &mut self.recorder {
@@ -92,6 +93,7 @@ impl SchedulingLoop {
                 (placement, BUILT_IN.to_owned(), started.elapsed())
             }
         };
+
         let mut answer = PlacementResponse {
             placement,
             policy,
@@ -182,7 +184,8 @@ impl SchedulingLoop {
         for (id, there) in incomplete {
             let Some(pod) = self.mirror.pods.get(*id) else { continue };
             let Some(group) = &pod.info.group else { continue };
-            let (name, least) = (&group.name, self.mirror.groups.least(group));
+            let name = &group.name;
+            let least = self.mirror.groups.least(group);
             let message = if least.saturating_sub(self.mirror.pods.bound_of(group)) as usize > MAX_PODS {
                 format!(
                     "its pod group {name} needs {least} pods at once, and the limit is {MAX_PODS}. Remedy: split it."
@@ -239,6 +242,7 @@ impl SchedulingLoop {
                 return Some(call);
             }
         }
+
         let mirror = &self.mirror;
         let needs = |group: &_| GroupRequirements {
             bound: mirror.pods.bound_of(group),
@@ -247,6 +251,7 @@ impl SchedulingLoop {
         };
         let taken = self.queue.take(super::BATCH, self.replica.now(), needs);
         self.report_incomplete(&taken.incomplete);
+
         let mut call = Call::new(&taken.pods, &taken.groups);
         let mut reports = Vec::new();
         call.units.retain(|unit| !self.is_refused(unit, &mut reports));
@@ -254,6 +259,7 @@ impl SchedulingLoop {
             let later = call.units.drain(call.units.len() / 2..);
             later.flat_map(|unit| unit.pods).for_each(|id| self.queue.again(id));
         }
+
         if let Some(term) = self.term.filter(|_| !reports.is_empty()) {
             let (ids, plans): (Vec<PodId>, Vec<Plan>) = reports.into_iter().unzip();
             // If this fails, the events still have the reason.

@@ -1,7 +1,12 @@
 //! The status of pod groups: the phase of their PodGroup, and timeouts.
 use super::failure_bisector::Unit;
 use crate::{mirror::POD_GROUPS, pod_spec::Group, scheduling_loop::SchedulingLoop};
-use sampan_api::{Key, Operation, Plan, Write, pod_model::conditions, time::Timestamp};
+use sampan_api::{
+    Key, Operation, Plan, Write,
+    pod_model::conditions,
+    time::Timestamp,
+    views::{PodCondition, PodGroupCondition, PodGroupStatus},
+};
 use sampan_sandbox::scheduler::PodId;
 use serde_json::{Value, json};
 
@@ -42,7 +47,8 @@ impl SchedulingLoop {
     pub(crate) fn time_out_groups(&mut self, term: u64) {
         let now = self.replica.now();
         while let Some((group, members)) = self.queue.give_up(now) {
-            let (bound, least) = (self.mirror.pods.bound_of(&group), self.mirror.groups.least(&group));
+            let bound = self.mirror.pods.bound_of(&group);
+            let least = self.mirror.groups.least(&group);
             let Some(timeout) = self.mirror.groups.timeout(&group).filter(|_| bound < least) else {
                 continue;
             };
@@ -79,7 +85,7 @@ impl SchedulingLoop {
     fn previous_message(&self, pod: &Key) -> Option<String> {
         let status = self.replica.snapshot().get(pod)?.field_value("status");
         let scheduled = conditions::find(&status, "PodScheduled")?;
-        scheduled["message"].as_str().map(str::to_owned)
+        scheduled[PodCondition::MESSAGE].as_str().map(str::to_owned)
     }
 
     /// Returns the write that updates the PodGroup of a unit after an attempt, if there is one and its phase has
@@ -99,18 +105,20 @@ impl SchedulingLoop {
         let key = key(group);
         let object = self.replica.snapshot().get(&key)?;
         let status = object.field_value("status");
-        if status["phase"] == phase.phase() {
+        if PodGroupStatus::new(&status).phase() == phase.phase() {
             return None;
         }
+
         let now = Timestamp::from_millis(self.replica.now_millis());
         let mut next = json!({ "phase": phase.phase() });
         if matches!(phase, PodGroupPhase::Scheduling) {
-            next["scheduleStartTime"] = json!(now);
+            next[PodGroupStatus::SCHEDULE_START_TIME] = json!(now);
         }
         if let Some(mut condition) = phase.condition() {
-            condition["lastTransitionTime"] = json!(now);
-            next["conditions"] = conditions::with_last(&status, condition).into();
+            condition[PodGroupCondition::LAST_TRANSITION_TIME] = json!(now);
+            next[PodGroupStatus::CONDITIONS] = conditions::with_last(&status, condition).into();
         }
+
         let write = Write::new(key, Operation::MergeStatus(json!({ "status": next })));
         Some(write.expecting(object.metadata.resource_version))
     }

@@ -19,11 +19,14 @@ impl SchedulingLoop {
         if self.instances.active.is_none() || error.reason != Reason::Conflict {
             return None;
         }
-        let (mirror, state) = (&self.mirror, self.replica.snapshot());
+
+        let mirror = &self.mirror;
+        let state = self.replica.snapshot();
         let waits = |pod: &PodEntry| {
             let now = state.get(&pod.key).map(|now| PodState::of(&now));
             now.is_some_and(|now| now.node.is_empty() && !now.deleting && !now.finished)
         };
+
         // The pods of a group are on their nodes together.
         let mut requested: HashMap<&str, Demand> = HashMap::new();
         for (id, name) in places {

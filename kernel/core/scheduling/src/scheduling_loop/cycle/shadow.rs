@@ -22,7 +22,9 @@ impl SchedulingLoop {
         if self.instances.shadow.is_none() {
             return;
         }
-        let (mirror, now) = (&self.mirror, self.replica.now_millis());
+
+        let mirror = &self.mirror;
+        let now = self.replica.now_millis();
         let active = self.instances.active.as_ref().map(|running| running.member.clone());
         let asked = self.instances.ask(Role::Shadow, make(mirror), |running| {
             running.instance.sync(mirror)?;
@@ -33,17 +35,20 @@ impl SchedulingLoop {
             Ok((placed, mine, running.member.clone()))
         });
         let Some((placed, mine, member)) = asked else { return };
+
         answer.with_nominations |= note_victims(&mut answer.uncertain_pods, &placed);
         let decided = &answer.placement;
         let pairs = Vec::from_iter(decided.nodes().zip(placed.nodes()).map(<[NodeId; 2]>::from));
         let can_explain = self.cannot_explain != member.digest;
         let mut reasons = self.reasons(&question.pods, if can_explain { &pairs } else { &[] });
+
         let mut comparison = member.comparison.lock();
         let comparison = comparison.against(active.as_ref(), term, now);
         comparison.sides(side(decided, answer.took), mine);
         for (at, (pod, [theirs, mine])) in question.pods.iter().zip(pairs).enumerate() {
             if comparison.count(theirs.0, mine.0) {
-                let (mirror, without) = (&self.mirror, if mine == NodeId::NONE { &placed } else { decided });
+                let mirror = &self.mirror;
+                let without = if mine == NodeId::NONE { &placed } else { decided };
                 let by_load = || loads(mirror, &question.pods[..at], &placed, [theirs, mine]);
                 let reason = reasons.remove(&at).or_else(by_load);
                 let why = reason.unwrap_or_else(|| why(mirror, pod, at, without));
@@ -55,7 +60,9 @@ impl SchedulingLoop {
     /// Asks the shadow why it chose other nodes. Its decisions are undone from the last to the first, so that it explains each in
     /// the state in which it made it.
     fn reasons(&mut self, pods: &[Pod], pairs: &[[NodeId; 2]]) -> HashMap<usize, String> {
-        let (mirror, mut reasons, mut undone) = (&self.mirror, HashMap::new(), pods.len());
+        let mirror = &self.mirror;
+        let mut reasons = HashMap::new();
+        let mut undone = pods.len();
         let differs = |at: &usize| pairs[*at][0] != pairs[*at][1] && !pairs[*at].contains(&NodeId::NONE);
         let most = MAX_VERDICTS.div_ceil(mirror.nodes.count().max(1));
         for at in (0..pairs.len().min(pods.len())).rev().filter(differs).take(most) {
@@ -81,12 +88,14 @@ impl SchedulingLoop {
 fn loads(mirror: &Mirror, earlier: &[Pod], placed: &Placement, [theirs, mine]: [NodeId; 2]) -> Option<String> {
     let load = |id: NodeId| {
         let node = mirror.nodes.get(id)?;
-        let (mut used, all) = (node.requested.clone(), node.wire.allocatable);
+        let mut used = node.requested.clone();
+        let all = node.wire.allocatable;
         for (pod, _) in earlier.iter().zip(placed.nodes()).filter(|(_, on)| *on == id) {
             used.count(&mirror.classes.get(pod.class())?.wire, true);
         }
         let percent = |used: u64, all: u64| used.saturating_mul(100) / all.max(1);
-        let (cpu, memory) = (percent(used.milli_cpu, all.milli_cpu), percent(used.memory, all.memory));
+        let cpu = percent(used.milli_cpu, all.milli_cpu);
+        let memory = percent(used.memory, all.memory);
         let text = format!("cpu {cpu}%, memory {memory}%, pods {}", used.pods);
         Some(((cpu.saturating_add(memory), used.pods), text))
     };

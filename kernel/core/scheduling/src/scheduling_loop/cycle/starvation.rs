@@ -57,7 +57,8 @@ impl SchedulingLoop {
         if due.is_none_or(|due| due > self.replica.now()) {
             return;
         }
-        let (started, began) = (Instant::now(), self.replica.now());
+        let started = Instant::now();
+        let began = self.replica.now();
         let before: Vec<PodId> = std::mem::take(&mut self.unplaced_pods.starved).into_keys().collect();
         if let Some(plugins) = self.plugins_to_compare() {
             let again = before
@@ -78,7 +79,8 @@ impl SchedulingLoop {
     /// Returns `None` if the active plugin is not checked.
     fn plugins_to_compare(&self) -> Option<Plugins> {
         let active = self.instances.active.as_ref()?.member.clone();
-        let (last_good, state) = (self.instances.last_good()?, self.replica.snapshot());
+        let last_good = self.instances.last_good()?;
+        let state = self.replica.snapshot();
         let is_exempt = is_annotated(&state, &active, HOLDS_PODS, "true") || is_reference(&state, &active);
         (!is_exempt).then(|| Plugins {
             active,
@@ -89,7 +91,8 @@ impl SchedulingLoop {
 
     /// Checks the next waiting pods, one of each class.
     fn find_starved(&mut self, plugins: &Plugins, started: Instant, term: u64) {
-        let (mut seen, mut asked) = (BTreeSet::new(), 0);
+        let mut seen = BTreeSet::new();
+        let mut asked = 0;
         let visits = self.unplaced_pods.ids().len().min(MAX_VISITED);
         for _ in 0..visits {
             let Some(id) = self.unplaced_pods.advance() else { return };
@@ -131,7 +134,8 @@ impl SchedulingLoop {
         let pod = self.candidate(id, plugins)?;
         let call = self.call_for(pod)?;
         let node = self.node_of_last_good(pod, &call)?;
-        let (active, last_good) = (&plugins.active.name, &plugins.last_good);
+        let active = &plugins.active.name;
+        let last_good = &plugins.last_good;
         let note = format!(
             "The plugin {active} leaves this pod waiting, but the last good plugin {last_good} would place it on {node}. \
              If this persists, {active} is rolled back. {}.",
@@ -152,7 +156,8 @@ impl SchedulingLoop {
     /// Returns the call that places a pod, first of its group if it has one. `None` for a group of unequal pods or with rules
     /// between pods: a correct plugin may miss the one arrangement in which they fit.
     fn call_for(&self, pod: Pod) -> Option<Call> {
-        let (mirror, first) = (&self.mirror, 0);
+        let mirror = &self.mirror;
+        let first = 0;
         let Some(group) = &mirror.pods.get(pod.id())?.info.group else {
             return Some(Call::new(&[pod.id()], &[]));
         };
@@ -164,7 +169,8 @@ impl SchedulingLoop {
                 .take(MAX_PODS - 1),
         );
         let missing = mirror.groups.least(group).saturating_sub(mirror.pods.bound_of(group));
-        let (count, least) = (pods.len() as u32, missing.max(1));
+        let count = pods.len() as u32;
+        let least = missing.max(1);
         let is_equal =
             |&id: &PodId| self.queue.waits_for_retry(id) && mirror.waiting(id) == Some(Pod { id: id.0, ..pod });
         let is_plain = fallback::knows(&mirror.classes.get(pod.class())?.wire) && pods.iter().all(is_equal);
@@ -193,7 +199,9 @@ impl SchedulingLoop {
 
     /// Rolls back the active plugin because of one pod, and tells the waiting pods of the starved classes.
     fn roll_back_starving(&mut self, plugins: &Plugins, id: PodId, node: &str, starved: &[PodId]) {
-        let (pods, active, last_good) = (&self.mirror.pods, &plugins.active.name, &plugins.last_good);
+        let pods = &self.mirror.pods;
+        let active = &plugins.active.name;
+        let last_good = &plugins.last_good;
         let classes: BTreeSet<ClassId> = starved.iter().filter_map(|id| Some(pods.get(*id)?.class)).collect();
         let path = pods.get(id).map(|pod| pod.key.path()).unwrap_or_default();
         let why = format!(
