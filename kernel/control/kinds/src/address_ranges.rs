@@ -6,7 +6,9 @@ use std::fmt::Display;
 /// Returns how a range is read, if its author may have meant another.
 pub fn warning(field: impl Display, text: &str) -> Option<String> {
     let range = ranges::any(text)?;
-    let (all, one, alone) = (range.trunc(), range.addr(), range.max_prefix_len());
+    let all = range.trunc();
+    let one = range.addr();
+    let alone = range.max_prefix_len();
     if one != one.to_canonical() {
         return Some(format!(
             "{field}: {text} is read as a range of IPv6: write IPv4 without ::ffff:"

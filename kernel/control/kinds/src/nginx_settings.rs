@@ -1,11 +1,14 @@
 //! Keeps Sampan from serving the Ingresses of ingress-nginx without the restrictions in that controller's ConfigMap. Nodes cannot
 //! read the ConfigMap, so the write that would bring the two together is refused, whichever comes last.
-use crate::{Document, FieldValue, Request};
+use crate::{Document, Request};
 use network_annotations::{
     ingress::{CLASS, class_name},
     nginx::config_map::{is_of_controller, is_replacing_class, missing_annotations, restrictions},
 };
-use sampan_api::{ApiError, Key, Meta, Object, Reason, Selection};
+use sampan_api::{
+    ApiError, Key, Meta, Object, Reason, Selection,
+    views::{ConfigMap, Ingress, IngressClass},
+};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::sync::Arc;
@@ -17,7 +20,7 @@ pub fn restricting_maps(state: &Snapshot) -> Vec<(Key, Value)> {
     let selection = Selection::of("configmaps");
     let all = state.list(&selection);
     let own = all.filter(|(_, map)| is_of_controller(&map.metadata.name, &map.metadata.labels));
-    let own = own.map(|(key, map)| (key, map.field_value("data")));
+    let own = own.map(|(key, map)| (key, map.field_value(ConfigMap::DATA.name)));
     own.filter(|(_, data)| restrictions(data).next().is_some()).collect()
 }
 
@@ -52,20 +55,21 @@ pub(crate) fn admit_config_map(request: &Request<'_>, map: &mut Document) -> Res
         return Ok(());
     }
     let stored = request.stored.filter(|stored| is_own(stored));
-    let is_new = |(key, value): (&str, &str)| stored.is_none_or(|stored| stored["data"][key].text() != value);
-    if !restrictions(&map["data"]).any(is_new) {
+    let is_new = |(key, value): (&str, &str)| {
+        stored.is_none_or(|stored| stored.get(ConfigMap::DATA).get(key).unwrap_or_default() != value)
+    };
+    let data = map.get(ConfigMap::DATA).json();
+    if !restrictions(data).any(is_new) {
         return Ok(());
     }
 
     let selection = Selection::of(CLASSES);
     let class = request.state.list(&selection).find(|(_, class)| replaces_nginx(class));
-    class.map_or(Ok(()), |(class, _)| {
-        Err(refusal(request.key, &map["data"], &class.name))
-    })
+    class.map_or(Ok(()), |(class, _)| Err(refusal(request.key, data, &class.name)))
 }
 
 pub(crate) fn admit_class(request: &Request<'_>, class: &mut Document) -> Result<(), ApiError> {
-    let replaces = |class: &Document| is_replacing_class(&class.metadata.name, &class["spec"]);
+    let replaces = |class: &Document| is_replacing_class(&class.metadata.name, class.get(IngressClass::SPEC).json());
     if !replaces(class) || request.stored.is_some_and(replaces) {
         return Ok(());
     }
@@ -77,11 +81,13 @@ pub(crate) fn admit_class(request: &Request<'_>, class: &mut Document) -> Result
 
 /// Stored data may have both the class and the ConfigMap. An Ingress then joins the class only with the restrictions.
 pub(crate) fn admit_ingress(request: &Request<'_>, ingress: &Document) -> Result<(), ApiError> {
-    let class = class_of(&ingress.metadata, &ingress["spec"]);
-    let has_class = |stored: &Document| class_of(&stored.metadata, &stored["spec"]) == class;
-    if request.stored.is_some_and(has_class) || !is_taken_over(&ingress.metadata, &ingress["spec"], request.state) {
+    let spec = ingress.get(Ingress::SPEC).json();
+    let class = class_of(&ingress.metadata, spec);
+    let has_class = |stored: &Document| class_of(&stored.metadata, stored.get(Ingress::SPEC).json()) == class;
+    if request.stored.is_some_and(has_class) || !is_taken_over(&ingress.metadata, spec, request.state) {
         return Ok(());
     }
+
     let mut maps = restricting_maps(request.state).into_iter();
     match maps.find(|(_, data)| !missing_annotations(data, &ingress.metadata.annotations).is_empty()) {
         Some((map, data)) => Err(refusal(&map, &data, class)),

@@ -1,66 +1,82 @@
 //! Rules and columns that volumes, claims, their classes and snapshots share.
 use crate::{Causes, Document, FieldValue, Request, type_table::Schema};
-use sampan_api::{ApiError, Key, storage};
+use sampan_api::{
+    ApiError, Key, storage,
+    views::{
+        Map, ObjectMeta, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeSpec,
+        TypedLocalObjectReference, VolumeDataStatus,
+    },
+};
 use sampan_printers::{
     columns::{Column, or_else, or_none, standard, wide},
-    json::plain,
+    json::{metadata, plain},
 };
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
-pub(crate) const ATTRIBUTES_CLASS: &str = "spec.volumeAttributesClassName";
+/// The remedy for the change of an immutable field.
+pub(crate) const CREATE_AGAIN: &str = ": delete the object and create it again";
 
 /// The older spelling of `storageClassName`, which Kubernetes still honours and many charts use.
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 pub(crate) const STATUS: Column = standard("STATUS", |o, _| phase(o).to_owned());
-pub(crate) const CLASS: Column = standard("STORAGECLASS", |o, _| o["spec"]["storageClassName"].text().to_owned());
-pub(crate) const ATTRIBUTES: Column = standard("VOLUMEATTRIBUTESCLASS", |o, _| {
-    or_else(o["spec"]["volumeAttributesClassName"].text(), "<unset>")
+pub(crate) const CLASS: Column = standard("STORAGECLASS", |o, _| {
+    PersistentVolume::new(o).spec().storage_class_name().to_owned()
 });
-pub(crate) const MODE: Column = wide("VOLUMEMODE", |o, _| o["spec"]["volumeMode"].text().to_owned());
+pub(crate) const ATTRIBUTES: Column = standard("VOLUMEATTRIBUTESCLASS", |o, _| {
+    let class = PersistentVolume::new(o).spec().volume_attributes_class_name();
+    or_else(class.unwrap_or_default(), "<unset>")
+});
+pub(crate) const MODE: Column = wide("VOLUMEMODE", |o, _| {
+    o[PersistentVolume::SPEC][PersistentVolumeSpec::VOLUME_MODE]
+        .text()
+        .to_owned()
+});
 pub(crate) const NODE: Column = wide("NODE", |o, _| {
-    or_none(&plain(&o["metadata"]["labels"][storage::NODE_LABEL]))
+    or_none(&plain(&metadata(o).labels().json()[storage::NODE_LABEL]))
 });
 
 /// Checks the spec of a claim; `at` is its position in the object.
 pub(crate) fn claim_spec(at: &str, spec: &Value, causes: &mut Causes) {
+    let claim = PersistentVolumeClaimSpec::new(spec);
     modes(at, spec, causes);
     size(
         &format!("{at}.resources.requests"),
-        &spec["resources"]["requests"],
+        claim.resources().requests().json(),
         causes,
     );
-    causes.selector(format_args!("{at}.selector"), &spec["selector"]);
-    for field in ["storageClassName", "volumeAttributesClassName", "volumeName"] {
+    causes.selector(format_args!("{at}.selector"), claim.selector().json());
+
+    for field in [
+        PersistentVolumeClaimSpec::STORAGE_CLASS_NAME.name,
+        PersistentVolumeClaimSpec::VOLUME_ATTRIBUTES_CLASS_NAME.name,
+        PersistentVolumeClaimSpec::VOLUME_NAME.name,
+    ] {
         causes.optional_name(format_args!("{at}.{field}"), &spec[field]);
     }
-    data_sources(at, spec, causes);
+
+    data_sources(at, claim, causes);
 }
 
-fn data_sources(at: &str, spec: &Value, causes: &mut Causes) {
-    let (source, reference) = (&spec["dataSource"], &spec["dataSourceRef"]);
+fn data_sources(at: &str, claim: PersistentVolumeClaimSpec<'_>, causes: &mut Causes) {
+    let source = claim.data_source();
+    // Its namespace plays no part here.
+    let reference = TypedLocalObjectReference::new(claim.data_source_ref().json());
     for (field, given) in [("dataSource", source), ("dataSourceRef", reference)] {
-        if given.is_null() {
-            continue;
-        }
-        causes.name(format_args!("{at}.{field}.name"), given["name"].text());
-        if !given["apiGroup"].text().is_empty() {
-            causes.name(format_args!("{at}.{field}.apiGroup"), given["apiGroup"].text());
-            causes.required(format_args!("{at}.{field}"), given, &["kind"]);
-        } else if given["kind"] != "PersistentVolumeClaim" {
-            let message = "must be 'PersistentVolumeClaim' when referencing the default apiGroup: a VolumeSnapshot has the apiGroup \
-                           snapshot.storage.k8s.io";
-            causes.add(format!("{at}.{field}"), message);
+        if given.is_set() {
+            data_source(&format!("{at}.{field}"), given, causes);
         }
     }
-    let differs = |field: &&str| source[field].text() != reference[field].text();
-    if reference.is_null() && storage::needs_populator(source) {
+
+    let [of_source, of_reference] =
+        [source, reference].map(|one| (one.api_group().unwrap_or_default(), one.kind(), one.name()));
+    if !reference.is_set() && storage::needs_populator(source.json()) {
         // Kubernetes drops such a source, and makes an empty volume.
         let message =
             "expected a PersistentVolumeClaim or a VolumeSnapshot: name the object of a populator in dataSourceRef";
         causes.add(format!("{at}.dataSource"), message);
-    } else if !source.is_null() && !reference.is_null() && ["apiGroup", "kind", "name"].iter().any(differs) {
+    } else if source.is_set() && reference.is_set() && of_source != of_reference {
         causes.add(
             format!("{at}.dataSourceRef"),
             "differs from dataSource: leave one of them out",
@@ -68,12 +84,27 @@ fn data_sources(at: &str, spec: &Value, causes: &mut Causes) {
     }
 }
 
+fn data_source(at: &str, source: TypedLocalObjectReference<'_>, causes: &mut Causes) {
+    causes.name(format_args!("{at}.name"), source.name());
+
+    let group = source.api_group().unwrap_or_default();
+    if !group.is_empty() {
+        causes.name(format_args!("{at}.apiGroup"), group);
+        causes.required(at, source.json(), &[TypedLocalObjectReference::KIND.name]);
+    } else if source.kind() != "PersistentVolumeClaim" {
+        let message = "must be 'PersistentVolumeClaim' when referencing the default apiGroup: a VolumeSnapshot has the apiGroup \
+                       snapshot.storage.k8s.io";
+        causes.add(at, message);
+    }
+}
+
 pub(crate) fn modes(at: &str, spec: &Value, causes: &mut Causes) {
-    let (field, modes) = (format!("{at}.accessModes"), storage::access_modes(spec));
+    let field = format!("{at}.accessModes");
+    let modes = storage::access_modes(spec);
     if modes.is_empty() {
-        let known = Schema::get().values("PersistentVolumeSpec", "accessModes");
+        let known = Schema::get().values("PersistentVolumeSpec", PersistentVolumeSpec::ACCESS_MODES.name);
         causes.add(field, format!("required: at least one of {}", known.join(", ")));
-    } else if modes.len() > 1 && modes.contains(&"ReadWriteOncePod") {
+    } else if modes.len() > 1 && modes.contains(&PersistentVolumeSpec::ACCESS_MODES_READ_WRITE_ONCE_POD) {
         causes.add(field, "may not use ReadWriteOncePod with other access modes");
     }
 }
@@ -86,14 +117,17 @@ pub(crate) fn size(at: &str, resources: &Value, causes: &mut Causes) {
 
 /// Gives a new volume or claim without a class that of [`CLASS_ANNOTATION`]. A later write of the same manifest keeps it.
 pub(crate) fn take_annotated_class(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
-    if let Some(class) = next.metadata.annotations.get(CLASS_ANNOTATION).cloned()
-        && next["spec"].is_object()
-        && next["spec"]["storageClassName"].is_null()
-        && request
-            .stored
-            .is_none_or(|stored| stored["spec"]["storageClassName"] == class)
+    let Some(class) = next.metadata.annotations.get(CLASS_ANNOTATION).cloned() else {
+        return Ok(());
+    };
+
+    let spec = next.get(PersistentVolumeClaim::SPEC);
+    let stored = request.stored.map(|stored| stored.get(PersistentVolumeClaim::SPEC));
+    if spec.json().is_object()
+        && !spec.has(PersistentVolumeClaimSpec::STORAGE_CLASS_NAME)
+        && stored.is_none_or(|stored| stored.storage_class_name() == Some(&class))
     {
-        next.set_in_spec("storageClassName", class.into());
+        next.set_in_spec(PersistentVolumeClaimSpec::STORAGE_CLASS_NAME.name, class.into());
     }
     Ok(())
 }
@@ -106,14 +140,14 @@ pub(crate) fn prepare_creation(object: &mut Document, finalizer: &str) {
     object.set("status", json!({"phase": "Pending"}));
 }
 
-/// Returns the changes of the fields that never change, and of those that can be set `once`.
+/// Returns the changes of the fields of the spec that never change, and of those that can be set `once`.
 pub(crate) fn changes(stored: &Document, next: &Document, fixed: &[&str], once: &[&str]) -> Causes {
     let mut causes = Causes::default();
     for field in fixed.iter().chain(once) {
-        let old = stored.at(field);
-        let was_unset = old.is_null() || (*field == "spec.volumeName" && old == "");
-        if old != next.at(field) && !(was_unset && once.contains(field)) {
-            causes.immutable(field, ": delete the object and create it again");
+        let old = &stored.get(PersistentVolume::SPEC).json()[field];
+        let was_unset = old.is_null() || (*field == PersistentVolumeClaimSpec::VOLUME_NAME.name && old == "");
+        if *old != next.get(PersistentVolume::SPEC).json()[field] && !(was_unset && once.contains(field)) {
+            causes.immutable(format_args!("spec.{field}"), CREATE_AGAIN);
         }
     }
     causes
@@ -150,8 +184,9 @@ pub(crate) fn conclude(
 
 /// Returns why an object's data cannot move to the node `target`.
 fn why_not_move(volume: &Document, target: &str, state: &Snapshot) -> Option<String> {
-    let spec = &volume["spec"];
-    if spec["csi"].is_null() || !volume["status"]["data"]["bytes"].is_u64() {
+    let spec = volume.get(PersistentVolume::SPEC);
+    let data = volume.get(PersistentVolume::STATUS).data();
+    if !spec.csi().is_set() || !data.json()[VolumeDataStatus::BYTES].is_u64() {
         let why = "only a PersistentVolume whose data a driver has created can move: export its files, and import them \
                    into another claim";
         return Some(why.to_owned());
@@ -159,19 +194,26 @@ fn why_not_move(volume: &Document, target: &str, state: &Snapshot) -> Option<Str
     if storage::is_remote(&volume.to_object()) {
         return Some("the volume is on a file server, so pods on other nodes can use it without a move".to_owned());
     }
+
     let Some(node) = state.get(&Key::new("nodes", "", target)) else {
         return Some(format!("there is no node \"{target}\": `sampan get nodes` lists them"));
     };
-    let class = state.get(&Key::new(storage::CLASSES, "", spec["storageClassName"].as_str()?))?;
+    let class = state.get(&Key::new(storage::CLASSES, "", spec.storage_class_name()))?;
     let is_outside = !storage::Topology::of_class(&class).contains(&node);
     is_outside.then(|| format!("the node {target} is not within the allowedTopologies of the volume's class"))
 }
 
+/// Returns the quantity `storage` of a capacity; null if there is none.
+pub(crate) fn size_of<'a>(capacity: Map<'a, &'a Value>) -> &'a Value {
+    &capacity.json()["storage"]
+}
+
 pub fn phase(object: &Value) -> &str {
-    if object["metadata"]["deletionTimestamp"].is_null() {
-        object["status"]["phase"].text()
-    } else {
+    let object = PersistentVolume::new(object);
+    if object.metadata().has(ObjectMeta::DELETION_TIMESTAMP) {
         "Terminating"
+    } else {
+        object.status().phase()
     }
 }
 

@@ -8,7 +8,11 @@ pub use planned_pods::admit_planned_pod;
 pub use stored_form::{keep_stored_form, normalize_values};
 
 use crate::{Causes, Document, Request, Strategy, constraints, go_types, pod, schema, table, validate};
-use sampan_api::{ApiError, DEFAULT_NAMESPACE, Key, KindInfo, Object, kinds, plan::Propagation};
+use sampan_api::{
+    ApiError, DEFAULT_NAMESPACE, Key, KindInfo, Object, kinds,
+    plan::Propagation,
+    views::{Deployment, DeploymentSpec},
+};
 use sampan_state::{Snapshot, features};
 use serde_json::Value;
 
@@ -22,7 +26,8 @@ fn strategy_of(document: &Document) -> &'static Strategy {
 /// # Errors
 /// As [`Document::kind_info`].
 pub fn assign_key(document: &mut Document, default_namespace: &str) -> Result<Key, ApiError> {
-    let (kind, metadata) = (document.kind_info()?, &mut document.metadata);
+    let kind = document.kind_info()?;
+    let metadata = &mut document.metadata;
     match (kind.namespaced, metadata.namespace.as_str(), default_namespace) {
         (false, ..) => metadata.namespace.clear(),
         (true, "", "") => DEFAULT_NAMESPACE.clone_into(&mut metadata.namespace),
@@ -73,6 +78,7 @@ pub fn check(
     let strategy = table::of_resource(&key.resource);
     features::admits(state, &key.resource)?;
     (strategy.prepare)(request, next)?;
+
     let is_changed = stored.is_none_or(|stored| stored.differs_from(next));
     let mut completed = None;
     if is_changed {
@@ -86,20 +92,11 @@ pub fn check(
             go_types::align_document(completed, next);
         }
     }
+
     // An object of an older server may lack its defaults or have explicit zeros, which is no change.
     let before = completed.as_ref().or(stored);
     if let Some(before) = before {
-        if (&before.api_version, &before.kind) != (&next.api_version, &next.kind) {
-            let message = format!(
-                "{key} is a {} {}: apiVersion and kind are immutable",
-                before.api_version, before.kind
-            );
-            return Err(ApiError::bad_request(message));
-        }
-        if !next.metadata.name.is_empty() && next.metadata.name != before.metadata.name {
-            let message = format!("the name of {key} is immutable: create an object with the new name");
-            return Err(ApiError::bad_request(message));
-        }
+        check_identity(key, before, next)?;
         next.check_bounds()?;
         validate::update(before, next)?;
         if is_changed {
@@ -110,9 +107,27 @@ pub fn check(
     if let (Some(stored), Some(completed), true) = (stored, &completed, strategy.rolls_out_template) {
         keep_template(stored, completed, next);
     }
+
     // The server's rules take text, so they run on the final fields. Their errors come first.
     let admitted = (strategy.admit)(request, next);
     next.edit_object(in_server).and(admitted)
+}
+
+/// Checks that an update keeps the kind and the name.
+fn check_identity(key: &Key, before: &Document, next: &Document) -> Result<(), ApiError> {
+    if (&before.api_version, &before.kind) != (&next.api_version, &next.kind) {
+        let message = format!(
+            "{key} is a {} {}: apiVersion and kind are immutable",
+            before.api_version, before.kind
+        );
+        return Err(ApiError::bad_request(message));
+    }
+
+    if !next.metadata.name.is_empty() && next.metadata.name != before.metadata.name {
+        let message = format!("the name of {key} is immutable: create an object with the new name");
+        return Err(ApiError::bad_request(message));
+    }
+    Ok(())
 }
 
 /// Checks an update of a plan that changes only the metadata. Only errors that the stored object does not have are reported.
@@ -125,7 +140,9 @@ pub fn check_metadata(request: &Request<'_>, stored: &Object, next: &Object) -> 
     if next.kind == "Pod" {
         return validate::metadata_update(stored, next);
     }
-    let (stored, mut next) = (Document::from(stored), Document::from(next));
+
+    let stored = Document::from(stored);
+    let mut next = Document::from(next);
     validate::update(&stored, &next)?;
     // The metadata of volumes and snapshots says where their data is.
     if matches!(stored.kind.as_str(), "PersistentVolume" | "VolumeSnapshot") {
@@ -141,7 +158,8 @@ fn with_defaults(document: &Document) -> Document {
 }
 
 fn check_immutable(stored: &Document, next: &Document) -> Result<(), ApiError> {
-    let (strategy, mut causes) = (table::of(&stored.kind), Causes::default());
+    let strategy = table::of(&stored.kind);
+    let mut causes = Causes::default();
     (strategy.check_immutable)(stored, next, &mut causes);
     constraints::check_change(stored, next, &mut causes);
     causes.conclude(stored)
@@ -156,7 +174,7 @@ fn has_incomplete_deployment(key: &Key, object: &Document, state: &Snapshot) -> 
 }
 
 fn template(workload: &Document) -> &Value {
-    &workload["spec"]["template"]
+    workload.get(Deployment::SPEC).template().json()
 }
 
 /// Keeps the form of a template that only lacked its defaults, or has another spelling: the controller of a workload would take
@@ -164,7 +182,7 @@ fn template(workload: &Document) -> &Value {
 /// keeps the form that its Deployment has.
 fn keep_template(stored: &Document, completed: &Document, next: &mut Document) {
     if !stored.has_same(completed, "spec") && template(next) == template(completed) {
-        next.set_in_spec("template", template(stored).clone());
+        next.set_in_spec(DeploymentSpec::TEMPLATE.name, template(stored).clone());
     }
 }
 

@@ -2,7 +2,13 @@
 //! are stored as they are written, since controllers compare their own JSON with the stored one.
 use super::{strategy_of, template};
 use crate::{Document, Request, go_types};
-use sampan_api::{Key, Object, Selection, pod_model::well_known};
+use sampan_api::{
+    Key, Object, Selection,
+    pod_model::well_known,
+    views::{
+        ControllerRevision, DeploymentSpec, ObjectMeta, PodTemplateSpec, ReplicaSetSpec, StatefulSet, StatefulSetSpec,
+    },
+};
 use serde_json::Value;
 
 /// Removes the zeros that Kubernetes does not store, and gives unchanged fields their stored form. It precedes
@@ -20,12 +26,13 @@ pub fn keep_stored_form(request: &Request<'_>, next: &mut Document) {
     if let Some(stored) = request.stored {
         go_types::keep_stored(stored, next);
     }
+
     let is_new = |stored: &Document| !stored.has_same(next, "spec") && template(stored) != template(next);
     if let Some(history) = strategy_of(next).history
         && request.stored.is_none_or(is_new)
         && let Some(known) = known_template(request, history, template(next))
     {
-        next.set_in_spec("template", known);
+        next.set_in_spec(DeploymentSpec::TEMPLATE.name, known);
     }
 }
 
@@ -43,11 +50,13 @@ fn known_template(request: &Request<'_>, history: &str, wanted: &Value) -> Optio
             .controller()
             .is_none_or(|owner| *owner.name == *key.name)
     });
+
     // An adopted revision has any name.
     let owned = request
         .stored
         .into_iter()
         .flat_map(|stored| state.owned_by(&stored.metadata.uid));
+
     named
         .chain(owned.filter(|(found, _)| *found.resource == *history))
         .filter_map(|(_, revision)| Some((number_of(&revision), template_of(&revision)?)))
@@ -60,17 +69,29 @@ fn known_template(request: &Request<'_>, history: &str, wanted: &Value) -> Optio
 fn number_of(revision: &Object) -> Option<i64> {
     match revision.metadata.annotations.get(well_known::REVISION) {
         Some(text) if revision.kind == "ReplicaSet" => text.parse().ok(),
-        _ => revision.field_value("revision").as_i64(),
+        _ => revision.field_value(ControllerRevision::REVISION.name).as_i64(),
     }
 }
 
 /// Returns the template of a ReplicaSet or ControllerRevision, without the additions of its controller.
 fn template_of(revision: &Object) -> Option<Value> {
-    let (field, path, parent, added) = match revision.kind.as_str() {
-        "ReplicaSet" => ("spec", "/template", "/metadata/labels", "pod-template-hash"),
-        _ => ("data", "/spec/template", "", "$patch"),
-    };
-    let mut template = revision.field_value(field).pointer_mut(path)?.take();
-    template.pointer_mut(parent)?.as_object_mut()?.remove(added);
+    if revision.kind == "ReplicaSet" {
+        let mut template = revision
+            .field_value("spec")
+            .get_mut(ReplicaSetSpec::TEMPLATE.name)?
+            .take();
+        let metadata = template.get_mut(PodTemplateSpec::METADATA.name)?;
+        let labels = metadata.get_mut(ObjectMeta::LABELS.name)?.as_object_mut()?;
+        labels.remove("pod-template-hash");
+        return Some(template);
+    }
+
+    // The data is a patch of the workload.
+    let mut data = revision.field_value(ControllerRevision::DATA.name);
+    let mut template = data
+        .get_mut(StatefulSet::SPEC.name)?
+        .get_mut(StatefulSetSpec::TEMPLATE.name)?
+        .take();
+    template.as_object_mut()?.remove("$patch");
     Some(template)
 }

@@ -6,7 +6,7 @@ mod unenforced;
 
 pub(crate) use known::POD_SECURITY;
 
-use crate::{Document, FieldValue, pod::template_path};
+use crate::{Document, pod::template_path};
 use known::{ANY, APPARMOR, OF_INTERFACE, OWN, RESTRICTING, WITHOUT_EFFECT};
 use network_annotations::{Meaning, backends, ingress, nginx, service};
 use sampan_api::{
@@ -15,6 +15,10 @@ use sampan_api::{
     meta::{LAST_APPLIED, Meta},
     pod_model::well_known,
     time::Timestamp,
+    views::{
+        Container, EphemeralContainer, Ingress, IngressSpec, Pod, PodSpec, PodTemplateSpec, Service, ServiceSpec,
+        StatefulSet,
+    },
     wasm_annotations,
 };
 use sampan_state::Snapshot;
@@ -28,59 +32,19 @@ const NO_EFFECT: &str = "has no effect";
 
 /// Returns the warnings about the annotations of an admitted object, and of its template of pods.
 pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
-    let (kind, mut warnings) = (
-        object.kind.as_str(),
-        Vec::from_iter(unenforced::of_policy(object, state)),
-    );
+    let mut warnings = Vec::from_iter(unenforced::of_policy(object, state));
     if object.is_custom() {
         return warnings;
     }
-    let of_mesh = |key: &str, value: &str| no_effect(&unenforced::of_mesh(key, value, state)?);
-    let is_served = kind == "Ingress" && may_be_served(object, state);
-    let problems = if is_served {
-        warnings.extend(foreign_services(object, state));
-        settings(&object.metadata, &object["spec"]).problems
-    } else {
-        Vec::new()
-    };
-    for (key, value) in object
-        .metadata
-        .annotations
-        .iter()
-        .filter(|(key, _)| *key != LAST_APPLIED)
-    {
-        let specific = match kind {
-            "Ingress" if is_served => {
-                of_ingress(&problems, key, value).or_else(|| without_tls(&object["spec"], key, value))
-            }
-            "Service" => of_service(&object["spec"], key, value, state),
-            "Pod" if is_of_pods(key) => of_pod(&object["spec"], key),
-            _ => None,
-        };
-        let warning = specific
-            .or_else(|| misplaced(kind, key, value))
-            .or_else(|| by_name(kind, key))
-            .or_else(|| of_mesh(key, value));
-        warnings.extend(warning.map(|warning| format!("metadata.annotations[{key}]: {warning}")));
+
+    warn_of_own(object, state, &mut warnings);
+    warn_of_pod_template(object, state, &mut warnings);
+    warn_of_claim_templates(object, &mut warnings);
+    for key in object.metadata.labels.keys().filter(|_| object.kind == "Namespace") {
+        let warning = misspelt_among(key, &[POD_SECURITY]);
+        warnings.extend(warning.map(|warning| format!("metadata.labels[{key}]: {warning}")));
     }
-    if let Some(path) = template_path(kind) {
-        let template = object.at(path);
-        for (key, value) in network_annotations::of(template) {
-            let warning = of_pod(&template["spec"], key).or_else(|| misplaced("Pod", key, value));
-            let warning = warning.or_else(|| by_name("Pod", key)).or_else(|| of_mesh(key, value));
-            warnings.extend(warning.map(|warning| format!("{path}.metadata.annotations[{key}]: {warning}")));
-        }
-    }
-    for (at, claim) in object["spec"]["volumeClaimTemplates"].indexed() {
-        for (key, _) in network_annotations::of(claim) {
-            let field = |warning| format!("spec.volumeClaimTemplates[{at}].metadata.annotations[{key}]: {warning}");
-            warnings.extend(by_name("PersistentVolumeClaim", key).map(field));
-        }
-    }
-    for key in object.metadata.labels.keys().filter(|_| kind == "Namespace") {
-        warnings
-            .extend(misspelt_among(key, &[POD_SECURITY]).map(|warning| format!("metadata.labels[{key}]: {warning}")));
-    }
+
     if warnings.len() > MAX_WARNINGS {
         warnings.sort_by_key(|warning| warning.contains(NO_EFFECT));
         let rest = warnings.split_off(MAX_WARNINGS).len();
@@ -89,14 +53,75 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
     warnings
 }
 
+fn warn_of_own(object: &Document, state: &Snapshot, warnings: &mut Vec<String>) {
+    let kind = object.kind.as_str();
+    let is_served = kind == "Ingress" && may_be_served(object, state);
+    let problems = if is_served {
+        warnings.extend(foreign_services(object, state));
+        settings(&object.metadata, object.get(Ingress::SPEC).json()).problems
+    } else {
+        Vec::new()
+    };
+
+    let annotations = object.metadata.annotations.iter();
+    for (key, value) in annotations.filter(|(key, _)| *key != LAST_APPLIED) {
+        let specific = match kind {
+            "Ingress" if is_served => {
+                of_ingress(&problems, key, value).or_else(|| without_tls(object.get(Ingress::SPEC), key, value))
+            }
+            "Service" => of_service(object.get(Service::SPEC), key, value, state),
+            "Pod" if is_of_pods(key) => of_pod(object.get(Pod::SPEC), key),
+            _ => None,
+        };
+        let warning = specific.or_else(|| of_any_kind(kind, key, value, state));
+        warnings.extend(warning.map(|warning| format!("metadata.annotations[{key}]: {warning}")));
+    }
+}
+
+fn warn_of_pod_template(object: &Document, state: &Snapshot, warnings: &mut Vec<String>) {
+    let Some(path) = template_path(&object.kind) else {
+        return;
+    };
+    let template = PodTemplateSpec::new(object.at(path));
+
+    for (key, value) in network_annotations::of(template.json()) {
+        let warning = of_pod(template.spec(), key).or_else(|| of_any_kind("Pod", key, value, state));
+        warnings.extend(warning.map(|warning| format!("{path}.metadata.annotations[{key}]: {warning}")));
+    }
+}
+
+fn warn_of_claim_templates(object: &Document, warnings: &mut Vec<String>) {
+    for (at, claim) in object
+        .get(StatefulSet::SPEC)
+        .volume_claim_templates()
+        .iter()
+        .enumerate()
+    {
+        for (key, _) in network_annotations::of(claim.json()) {
+            let field = |warning| format!("spec.volumeClaimTemplates[{at}].metadata.annotations[{key}]: {warning}");
+            warnings.extend(by_name("PersistentVolumeClaim", key).map(field));
+        }
+    }
+}
+
+/// Returns the warning about an annotation that does not depend on the object's fields.
+fn of_any_kind(kind: &str, key: &str, value: &str, state: &Snapshot) -> Option<String> {
+    misplaced(kind, key, value)
+        .or_else(|| by_name(kind, key))
+        .or_else(|| no_effect(&unenforced::of_mesh(key, value, state)?))
+}
+
 /// Returns the warnings about an update of the annotations that a node reads only when it starts a pod or a container.
 pub fn update_warnings(stored: &Document, next: &Document) -> Vec<String> {
-    if next.kind != "Pod" || next.is_custom() || stored["spec"]["nodeName"].text().is_empty() {
+    if next.kind != "Pod" || next.is_custom() || stored.get(Pod::SPEC).node_name().is_empty() {
         return Vec::new();
     }
-    let (before, after) = (&stored.metadata.annotations, &next.metadata.annotations);
+
+    let before = &stored.metadata.annotations;
+    let after = &next.metadata.annotations;
     let keys = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(|key| is_of_pods(key)));
     let changed = keys.into_iter().filter(|key| before.get(*key) != after.get(*key));
+
     let why = "on a pod that has started: change the pod's template, or delete the pod and create it again";
     let warnings = changed.map(|key| format!("metadata.annotations[{key}]: the change {NO_EFFECT} {why}"));
     warnings.take(MAX_WARNINGS).collect()
@@ -173,16 +198,18 @@ fn misspelt(key: &str) -> Option<String> {
     }
 }
 
-fn of_pod(spec: &Value, key: &str) -> Option<String> {
-    if OF_INTERFACE.contains(&key) && spec["hostNetwork"] == true {
+fn of_pod(spec: PodSpec<'_>, key: &str) -> Option<String> {
+    if OF_INTERFACE.contains(&key) && spec.host_network() {
         return no_effect("a pod with hostNetwork has no interface of its own");
     }
+
     let name = key.strip_prefix(APPARMOR)?;
-    let lists = ["containers", "initContainers", "ephemeralContainers"];
-    let exists = lists
-        .iter()
-        .flat_map(|list| spec[list].items())
-        .any(|container| container["name"] == name);
+    let containers = spec.containers().iter().chain(spec.init_containers());
+    let ephemeral = spec.ephemeral_containers().iter().map(EphemeralContainer::name);
+    let exists = containers
+        .map(Container::name)
+        .chain(ephemeral)
+        .any(|known| known == name);
     no_effect("the pod has no container of this name").filter(|_| !exists)
 }
 
@@ -203,7 +230,10 @@ pub(crate) fn classes(state: &Snapshot) -> Vec<ingress::Class> {
 /// Returns false if an Ingress is of another controller. A missing class may yet be created for Sampan.
 fn may_be_served(object: &Document, state: &Snapshot) -> bool {
     let annotated = object.metadata.annotations.get(ingress::CLASS).map(String::as_str);
-    ingress::is_served(ingress::class_name(&object["spec"], annotated), &classes(state)) != Some(false)
+    ingress::is_served(
+        ingress::class_name(object.get(Ingress::SPEC).json(), annotated),
+        &classes(state),
+    ) != Some(false)
 }
 
 /// Returns a warning for each Service of another namespace that an Ingress leads to without its consent.
@@ -241,14 +271,14 @@ fn of_ingress(problems: &[nginx::Problem], key: &str, value: &str) -> Option<Str
 }
 
 /// ingress-nginx ignores its `ssl-redirect` for a host without a certificate, so some manifests have it without meaning it.
-fn without_tls(spec: &Value, key: &str, value: &str) -> Option<String> {
-    let applies = key == ingress::NGINX_SSL_REDIRECT && ingress::redirects_without_tls(value, spec);
+fn without_tls(spec: IngressSpec<'_>, key: &str, value: &str) -> Option<String> {
+    let applies = key == ingress::NGINX_SSL_REDIRECT && ingress::redirects_without_tls(value, spec.json());
     let warning = "HTTP is redirected although the Ingress has no spec.tls: add a certificate, name a load balancer \
                    that ends TLS in --ingress-trusted-proxies, or remove the annotation";
     applies.then(|| warning.to_owned())
 }
 
-fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<String> {
+fn of_service(spec: ServiceSpec<'_>, key: &str, value: &str, state: &Snapshot) -> Option<String> {
     let has_other_controller = || !classes(state).iter().all(ingress::Class::is_ours);
     match ingress::meaning(key, value) {
         Meaning::Restriction if !has_other_controller() => {
@@ -260,20 +290,22 @@ fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<
         Meaning::NoEffect if !has_other_controller() => return no_effect(ingress::FOR_ANOTHER),
         _ => {}
     }
+
     if key == service::PROXY {
         let is_known = [service::PROXY_GATEWAY, service::PROXY_INGRESS].contains(&value);
         return no_effect("expected ingress or gateway").filter(|_| !is_known);
     }
-    if spec["type"] != "LoadBalancer" {
+
+    if spec.type_() != ServiceSpec::TYPE_LOAD_BALANCER {
         return no_effect("it needs the type LoadBalancer").filter(|_| service::is_honoured(key));
     }
     match service::meaning(key, value) {
-        _ if !service::is_served(spec["loadBalancerClass"].text()) => None,
+        _ if !service::is_served(spec.load_balancer_class().unwrap_or_default()) => None,
         Meaning::Restriction => Some(service::refusal(key)),
         Meaning::NoEffect if service::requests_address(key) => no_effect("use spec.loadBalancerIP"),
         Meaning::NoEffect => without_effect("Service", key)
             .or_else(|| no_effect("it is for another load balancer, which spec.loadBalancerClass would have to name")),
-        Meaning::Accepted if key == service::SOURCE_RANGES && !spec["loadBalancerSourceRanges"].items().is_empty() => {
+        Meaning::Accepted if key == service::SOURCE_RANGES && !spec.load_balancer_source_ranges().is_empty() => {
             no_effect("spec.loadBalancerSourceRanges goes first")
         }
         Meaning::Accepted => None,

@@ -1,6 +1,10 @@
 //! Warnings about restrictions that need a program or a privilege which the cluster lacks.
-use crate::{Document, FieldValue};
-use sampan_api::{Selection, service_account::NODE_ANNOTATION};
+use crate::Document;
+use sampan_api::{
+    Selection,
+    service_account::NODE_ANNOTATION,
+    views::{MutatingWebhookConfiguration, NodeSpec},
+};
 use sampan_state::Snapshot;
 
 /// The beginnings of the annotations for the proxies of service meshes, each with the domain of the webhook that adds them.
@@ -19,11 +23,12 @@ pub fn of_mesh(key: &str, value: &str, state: &Snapshot) -> Option<String> {
     let selection = Selection::of("mutatingwebhookconfigurations.admissionregistration.k8s.io");
     let is_installed = || {
         state.list(&selection).any(|(_, configuration)| {
-            let webhooks = configuration.field_value("webhooks");
-            webhooks
-                .items()
+            let field = MutatingWebhookConfiguration::WEBHOOKS;
+            let webhooks = configuration.field_value(field.name);
+            field
+                .read(&webhooks)
                 .iter()
-                .any(|webhook| webhook["name"].text().ends_with(domain))
+                .any(|webhook| webhook.name().ends_with(domain))
         })
     };
     (!["false", "disabled"].contains(&value) && !is_installed())
@@ -40,7 +45,7 @@ pub fn of_policy(object: &Document, state: &Snapshot) -> Option<String> {
     let mut agents = state
         .list(&selection)
         .filter(|(_, node)| node.metadata.annotations.contains_key(NODE_ANNOTATION));
-    let (_, node) = agents.find(|(_, node)| !node.may_mention("spec", "podCIDR"))?;
+    let (_, node) = agents.find(|(_, node)| !node.may_mention("spec", NodeSpec::POD_CIDR.name))?;
     Some(format!(
         "the pods that the policy restricts do not run on the node {}, which runs without root: run it as root, or set \
          the annotation wasm.sampan.dev/allowed-hosts on the pods instead",

@@ -1,7 +1,10 @@
 //! CertificateSigningRequests. Their rules depend on the user, so `sampan_admission::signing_requests` has them.
-use crate::{FieldValue, Strategy};
+use crate::Strategy;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::pod_model::conditions;
+use sampan_api::{
+    pod_model::conditions,
+    views::{CertificateSigningRequest, CertificateSigningRequestSpec, CertificateSigningRequestStatus},
+};
 use sampan_printers::{
     age,
     columns::{AGE, NAME, or_none, standard},
@@ -25,10 +28,14 @@ pub(crate) const SIGNING_REQUEST: Strategy = Strategy {
     columns: &[
         NAME,
         AGE,
-        standard("SIGNERNAME", |o, _| or_none(o["spec"]["signerName"].text())),
-        standard("REQUESTOR", |o, _| o["spec"]["username"].text().to_owned()),
+        standard("SIGNERNAME", |o, _| {
+            or_none(CertificateSigningRequest::new(o).spec().signer_name())
+        }),
+        standard("REQUESTOR", |o, _| {
+            CertificateSigningRequest::new(o).spec().username().to_owned()
+        }),
         standard("REQUESTEDDURATION", |o, _| {
-            let seconds = o["spec"]["expirationSeconds"].as_i64();
+            let seconds = CertificateSigningRequest::new(o).spec().expiration_seconds();
             or_none(&seconds.map(age::human).unwrap_or_default())
         }),
         standard("CONDITION", |o, _| state(o)),
@@ -42,12 +49,12 @@ pub fn has_condition(status: &Value, name: &str) -> bool {
 
 /// Returns the certificate of a status in base64; it is empty until one is issued.
 pub fn certificate(status: &Value) -> &str {
-    status["certificate"].text()
+    CertificateSigningRequestStatus::new(status).certificate()
 }
 
 /// Returns the PEM of a spec's request; it is empty if the field is not base64.
 pub fn request_pem(spec: &Value) -> Vec<u8> {
-    let text = spec["request"].text();
+    let text = CertificateSigningRequestSpec::new(spec).request();
     STANDARD.decode(text.replace(['\r', '\n'], "")).unwrap_or_default()
 }
 
@@ -58,7 +65,11 @@ pub fn state(request: &Value) -> String {
     if is_true(request, "Failed") {
         words.push("Failed");
     }
-    if !request["status"]["certificate"].text().is_empty() {
+    if !CertificateSigningRequest::new(request)
+        .status()
+        .certificate()
+        .is_empty()
+    {
         words.push("Issued");
     }
     words.join(",")

@@ -97,9 +97,11 @@ fn in_object(stored: Option<&Document>, object: &Document) -> Causes {
 }
 
 fn metadata(meta: &Meta, causes: &mut Causes) {
-    let (labels, annotations) = (meta.labels.keys(), meta.annotations.keys());
+    let labels = meta.labels.keys();
+    let annotations = meta.annotations.keys();
     causes.formats("metadata.labels", &formats::QUALIFIED_NAME, labels.map(String::as_str));
     causes.formats("metadata.annotations", &formats::KEY, annotations.map(String::as_str));
+
     let bytes: usize = meta
         .annotations
         .iter()
@@ -110,7 +112,9 @@ fn metadata(meta: &Meta, causes: &mut Causes) {
         "metadata.annotations",
         "have more than 256 KiB",
     );
-    let (field, owners) = ("metadata.ownerReferences", || meta.owner_references.iter());
+
+    let field = "metadata.ownerReferences";
+    let owners = || meta.owner_references.iter();
     let has_version =
         |text: &str| matches!(text.split('/').collect::<Vec<_>>()[..], [one] | [_, one] if !one.is_empty());
     let is_untyped = owners().any(|owner| owner.kind.is_empty() || !has_version(&owner.api_version));
@@ -119,6 +123,7 @@ fn metadata(meta: &Meta, causes: &mut Causes) {
         field,
         "an owner needs its kind, and an apiVersion such as apps/v1",
     );
+
     let mut controllers = owners().filter(|owner| owner.controller == Some(true));
     let has_two = controllers
         .next()
@@ -127,9 +132,8 @@ fn metadata(meta: &Meta, causes: &mut Causes) {
 }
 
 fn finalizers(object: &Document, causes: &mut Causes) {
-    let (field, all) = ("metadata.finalizers", || {
-        object.metadata.finalizers.iter().map(String::as_str)
-    });
+    let field = "metadata.finalizers";
+    let all = || object.metadata.finalizers.iter().map(String::as_str);
     causes.formats(field, &formats::QUALIFIED_NAME, all());
     let has_both = ["orphan", "foregroundDeletion"]
         .iter()
@@ -149,7 +153,8 @@ fn finalizers(object: &Document, causes: &mut Causes) {
 }
 
 fn names(is_update: bool, object: &Document, causes: &mut Causes) {
-    let (strategy, meta) = (table::of(&object.kind), &object.metadata);
+    let strategy = table::of(&object.kind);
+    let meta = &object.metadata;
     let format: &Format = match object.kind.as_str() {
         _ if object.is_custom() => &formats::NAME,
         kind if is_update && NAMED_ONCE.contains(&kind) => &formats::PATH_SEGMENT,
@@ -158,6 +163,7 @@ fn names(is_update: bool, object: &Document, causes: &mut Causes) {
         "Service" => &formats::IDENTIFIER,
         _ => &formats::NAME,
     };
+
     if !meta.generate_name.is_empty() {
         // Random letters follow the prefix.
         let completed = meta.generate_name.strip_suffix('-').map(|prefix| format!("{prefix}a"));
@@ -168,6 +174,7 @@ fn names(is_update: bool, object: &Document, causes: &mut Causes) {
             [prefix.as_ref().unwrap_or(&meta.generate_name).as_str()],
         );
     }
+
     if let Some(message) = format.violation(&meta.name).filter(|_| !meta.name.is_empty()) {
         let effect = if object.kind == "Namespace" {
             ", so its Services get no names in DNS"

@@ -1,7 +1,11 @@
 //! Refuses the restrictions that nothing in the cluster enforces, so that nobody relies on them.
 use crate::{Causes, Document, annotations::POD_SECURITY};
 use network_annotations::{ingress, service::SOURCE_RANGES};
-use sampan_api::{ApiError, wasm_annotations::ALLOWED_HOSTS};
+use sampan_api::{
+    ApiError,
+    views::{Service, ServiceSpec},
+    wasm_annotations::ALLOWED_HOSTS,
+};
 
 /// The domains of the policies that only a CNI plugin enforces.
 const CNI_GROUPS: &[&str] = &[
@@ -87,7 +91,7 @@ fn remedy(object: &Document, key: &str) -> Option<&'static str> {
         return Some("use nginx.ingress.kubernetes.io/whitelist-source-range");
     }
     let is_nginx_list = key.starts_with("nginx.ingress.kubernetes.io/") && key.ends_with("list-source-range");
-    if kind == "Service" && is_nginx_list && object["spec"]["type"] == "LoadBalancer" {
+    if kind == "Service" && is_nginx_list && object.get(Service::SPEC).type_() == ServiceSpec::TYPE_LOAD_BALANCER {
         return Some("use spec.loadBalancerSourceRanges, or set it on the Ingress");
     }
     if key == ALLOWED_HOSTS && kind != "Pod" {

@@ -3,6 +3,7 @@
 pub(crate) mod tests;
 
 use crate::{Causes, Document, FieldValue, Strategy};
+use sampan_api::views::{self, ConfigMap};
 use sampan_printers::columns::{AGE, NAME, standard};
 use serde_json::Map;
 
@@ -12,14 +13,15 @@ const MAX_BYTES: usize = 1 << 20;
 pub(crate) const CONFIG_MAP: Strategy = Strategy {
     kinds: &["ConfigMap"],
     validate,
-    validate_client: |_, map, causes| check_size(map, "data", "binaryData", causes),
-    normalize: |map| join_lines(map, "binaryData"),
+    validate_client: |_, map, causes| check_size(map.get(ConfigMap::DATA), map.get(ConfigMap::BINARY_DATA), causes),
+    normalize: |map| join_lines(map, ConfigMap::BINARY_DATA.name),
     check_immutable,
     admit: crate::nginx_settings::admit_config_map,
     columns: &[
         NAME,
         standard("DATA", |o, _| {
-            (o["data"].entries().count() + o["binaryData"].entries().count()).to_string()
+            let map = ConfigMap::new(o);
+            (map.data().len() + map.binary_data().len()).to_string()
         }),
         AGE,
     ],
@@ -27,19 +29,18 @@ pub(crate) const CONFIG_MAP: Strategy = Strategy {
 };
 
 fn validate(map: &Document, causes: &mut Causes) {
-    causes.data_keys(map, ["binaryData", "data"]);
-    for (key, _) in map["data"].entries() {
-        if map["binaryData"].get(key).is_some() {
+    causes.data_keys(map, [ConfigMap::BINARY_DATA.name, ConfigMap::DATA.name]);
+    for key in map.get(ConfigMap::DATA).keys() {
+        if map.get(ConfigMap::BINARY_DATA).contains_key(key) {
             causes.add(format!("data.{key}"), "is in binaryData, too");
         }
     }
 }
 
 /// Checks the size of the values in a field with texts and in one with base64.
-pub(crate) fn check_size(object: &Document, texts: &str, encoded: &str, causes: &mut Causes) {
-    let values = |field| object[field].entries().map(|(_, value)| value.text());
-    let decoded = values(encoded).map(|text| text.trim_end_matches('=').len() * 3 / 4);
-    let bytes: usize = values(texts).map(str::len).chain(decoded).sum();
+pub(crate) fn check_size<'a>(texts: views::Map<'a, &'a str>, encoded: views::Map<'a, &'a str>, causes: &mut Causes) {
+    let decoded = encoded.values().map(|text| text.trim_end_matches('=').len() * 3 / 4);
+    let bytes: usize = texts.values().map(str::len).chain(decoded).sum();
     causes.add_if(bytes > MAX_BYTES, "data", "has more than 1 MiB");
 }
 
@@ -58,8 +59,15 @@ pub(crate) fn join_lines(object: &mut Document, field: &str) {
 }
 
 pub(crate) fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
-    for field in ["data", "binaryData", "immutable"] {
-        if stored["immutable"] == true && stored[field] != next[field] {
+    if stored.get(ConfigMap::IMMUTABLE) != Some(true) {
+        return;
+    }
+    for field in [
+        ConfigMap::DATA.name,
+        ConfigMap::BINARY_DATA.name,
+        ConfigMap::IMMUTABLE.name,
+    ] {
+        if stored[field] != next[field] {
             causes.immutable(field, " when `immutable` is set");
         }
     }

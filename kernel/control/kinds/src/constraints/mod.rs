@@ -104,6 +104,7 @@ impl Pass {
                 ),
             }
         }));
+
         // A type may precede the types of its fields, so one round is not enough.
         let mut has_changed = true;
         while has_changed {
@@ -119,6 +120,7 @@ impl Pass {
                     if scope == Scope::Client && is_pointer && field.constraints.iter().any(has_values) {
                         constraints.push(&Constraint::NotEmpty);
                     }
+
                     let is_entered = struct_in(&field.value).is_some_and(|at| types[at].has_checks())
                         && !constraints.iter().any(|one| matches!(one, Constraint::Unchecked));
                     let is_refused = scope == Scope::Client && matches!(field.support, Support::Refused { .. });
@@ -140,7 +142,8 @@ impl Pass {
     }
 
     fn field(&self, checked: &CheckedField, parent: Path<'_>, value: &Value, causes: &mut Causes) {
-        let (field, path) = (checked.field, parent.field(checked.field.name));
+        let field = checked.field;
+        let path = parent.field(checked.field.name);
         // Go reads an absent struct as one with zeros, unless its field is a pointer.
         let is_zero_struct = !checked.is_pointer && matches!(field.value, FieldType::Struct(_));
         let is_absent = value.is_null() || (!checked.is_pointer && is_zero(value));
@@ -280,14 +283,16 @@ fn check_unique(names: &[&str], path: Path<'_>, items: &[Value], causes: &mut Ca
         seen.replace(key).map(|key| (at, key))
     });
     for (at, key) in repeated.take(MAX_REPORTED) {
-        let (item, message) = (path.item(at), format!("{key:.128} is a duplicate"));
+        let item = path.item(at);
+        let message = format!("{key:.128} is a duplicate");
         causes.add(names.first().map_or(item, |name| item.field(name)), message);
     }
 }
 
 /// Returns whether a field is a pointer in Go, by the names of type and field. The fields that only Sampan has are missing.
 pub(crate) fn pointers() -> HashMap<(&'static str, &'static str), bool> {
-    let (schema, table) = (Schema::get(), Table::get());
+    let schema = Schema::get();
+    let table = Table::get();
     let of_kind = |kind: &KindInfo| Some((schema.of_kind(kind)?, table.find(kind.api_version, kind.kind)?));
     let mut pending: Vec<(_, &Message)> = kinds::all().iter().filter_map(of_kind).collect();
     let mut seen = HashSet::new();

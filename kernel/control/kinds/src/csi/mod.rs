@@ -1,7 +1,10 @@
 //! The kinds that describe CSI drivers and their work.
 use crate::{Causes, Document, FieldValue, Strategy};
+use sampan_api::views::{
+    CSIDriver, CSIDriverSpec, CSINode, CSINodeDriver, CSIStorageCapacity, CSITokenRequest, VolumeAttachment,
+    VolumeAttachmentSpec,
+};
 use sampan_printers::columns::{AGE, NAME, or_else, or_none, standard};
-use serde_json::Value;
 
 /// Limit of a driver's name for a node, in bytes.
 const MAX_NODE_ID_BYTES: usize = 256;
@@ -11,18 +14,29 @@ pub(crate) const DRIVER: Strategy = Strategy {
     validate: validate_driver,
     columns: &[
         NAME,
-        standard("ATTACHREQUIRED", |o, _| flag(&o["spec"]["attachRequired"])),
-        standard("PODINFOONMOUNT", |o, _| flag(&o["spec"]["podInfoOnMount"])),
-        standard("STORAGECAPACITY", |o, _| flag(&o["spec"]["storageCapacity"])),
+        standard("ATTACHREQUIRED", |o, _| {
+            (o[CSIDriver::SPEC][CSIDriverSpec::ATTACH_REQUIRED] == true).to_string()
+        }),
+        standard("PODINFOONMOUNT", |o, _| {
+            CSIDriver::new(o).spec().pod_info_on_mount().to_string()
+        }),
+        standard("STORAGECAPACITY", |o, _| {
+            CSIDriver::new(o).spec().storage_capacity().to_string()
+        }),
         standard("TOKENREQUESTS", |o, _| {
-            let audiences = o["spec"]["tokenRequests"]
-                .items()
+            let audiences = CSIDriver::new(o)
+                .spec()
+                .token_requests()
                 .iter()
-                .map(|request| request["audience"].text());
+                .map(CSITokenRequest::audience);
             or_else(&Vec::from_iter(audiences).join(","), "<unset>")
         }),
-        standard("REQUIRESREPUBLISH", |o, _| flag(&o["spec"]["requiresRepublish"])),
-        standard("MODES", |o, _| or_none(&o["spec"]["volumeLifecycleModes"].joined())),
+        standard("REQUIRESREPUBLISH", |o, _| {
+            CSIDriver::new(o).spec().requires_republish().to_string()
+        }),
+        standard("MODES", |o, _| {
+            or_none(&CSIDriver::new(o).spec().volume_lifecycle_modes().json().joined())
+        }),
         AGE,
     ],
     ..Strategy::DEFAULT
@@ -33,7 +47,7 @@ pub(crate) const NODE: Strategy = Strategy {
     validate: validate_node,
     columns: &[
         NAME,
-        standard("DRIVERS", |o, _| o["spec"]["drivers"].items().len().to_string()),
+        standard("DRIVERS", |o, _| CSINode::new(o).spec().drivers().len().to_string()),
         AGE,
     ],
     ..Strategy::DEFAULT
@@ -44,8 +58,12 @@ pub(crate) const CAPACITY: Strategy = Strategy {
     validate: validate_capacity,
     columns: &[
         NAME,
-        standard("STORAGECLASSNAME", |o, _| o["storageClassName"].text().to_owned()),
-        standard("CAPACITY", |o, _| or_else(o["capacity"].text(), "<unset>")),
+        standard("STORAGECLASSNAME", |o, _| {
+            CSIStorageCapacity::new(o).storage_class_name().to_owned()
+        }),
+        standard("CAPACITY", |o, _| {
+            or_else(CSIStorageCapacity::new(o).capacity().text(), "<unset>")
+        }),
     ],
     ..Strategy::DEFAULT
 };
@@ -55,30 +73,31 @@ pub(crate) const ATTACHMENT: Strategy = Strategy {
     validate: validate_attachment,
     columns: &[
         NAME,
-        standard("ATTACHER", |o, _| o["spec"]["attacher"].text().to_owned()),
+        standard("ATTACHER", |o, _| VolumeAttachment::new(o).spec().attacher().to_owned()),
         standard("PV", |o, _| {
-            o["spec"]["source"]["persistentVolumeName"].text().to_owned()
+            let source = VolumeAttachment::new(o).spec().source();
+            source.persistent_volume_name().unwrap_or_default().to_owned()
         }),
-        standard("NODE", |o, _| o["spec"]["nodeName"].text().to_owned()),
-        standard("ATTACHED", |o, _| flag(&o["status"]["attached"])),
+        standard("NODE", |o, _| VolumeAttachment::new(o).spec().node_name().to_owned()),
+        standard("ATTACHED", |o, _| {
+            VolumeAttachment::new(o).status().attached().to_string()
+        }),
         AGE,
     ],
     ..Strategy::DEFAULT
 };
 
 fn validate_driver(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    for (at, request) in spec["tokenRequests"].indexed() {
-        causes.token_lifetime(format_args!("spec.tokenRequests[{at}]"), request);
+    for (at, request) in object.get(CSIDriver::SPEC).token_requests().iter().enumerate() {
+        causes.token_lifetime(format_args!("spec.tokenRequests[{at}]"), request.json());
     }
 }
 
 fn validate_node(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    for (at, driver) in spec["drivers"].indexed() {
+    for (at, driver) in object.get(CSINode::SPEC).drivers().iter().enumerate() {
         let at = format!("spec.drivers[{at}]");
-        causes.driver_name(format_args!("{at}.name"), &driver["name"]);
-        if !(1..=MAX_NODE_ID_BYTES).contains(&driver["nodeID"].text().len()) {
+        causes.driver_name(format_args!("{at}.name"), &driver.json()[CSINodeDriver::NAME]);
+        if !(1..=MAX_NODE_ID_BYTES).contains(&driver.node_id().len()) {
             causes.add(
                 format!("{at}.nodeID"),
                 format!("required: 1 to {MAX_NODE_ID_BYTES} bytes"),
@@ -87,22 +106,18 @@ fn validate_node(object: &Document, causes: &mut Causes) {
     }
 }
 
-fn validate_capacity(value: &Document, causes: &mut Causes) {
-    causes.required_name("storageClassName", &value["storageClassName"]);
-    causes.selector("nodeTopology", &value["nodeTopology"]);
-    for field in ["capacity", "maximumVolumeSize"] {
-        causes.amount(field, &value[field]);
+fn validate_capacity(object: &Document, causes: &mut Causes) {
+    causes.required_name("storageClassName", &object[CSIStorageCapacity::STORAGE_CLASS_NAME.name]);
+    causes.selector("nodeTopology", object.get(CSIStorageCapacity::NODE_TOPOLOGY).json());
+    for field in [CSIStorageCapacity::CAPACITY, CSIStorageCapacity::MAXIMUM_VOLUME_SIZE] {
+        causes.amount(field, object.get(field));
     }
 }
 
 fn validate_attachment(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    causes.driver_name("spec.attacher", &spec["attacher"]);
-    causes.required_name("spec.nodeName", &spec["nodeName"]);
-}
-
-fn flag(value: &Value) -> String {
-    (*value == true).to_string()
+    let spec = object.get(VolumeAttachment::SPEC).json();
+    causes.driver_name("spec.attacher", &spec[VolumeAttachmentSpec::ATTACHER]);
+    causes.required_name("spec.nodeName", &spec[VolumeAttachmentSpec::NODE_NAME]);
 }
 
 #[cfg(test)]

@@ -6,7 +6,13 @@ use crate::{
     names::{bad_dns_label, is_dns_label},
     type_table::Scope,
 };
-use sampan_api::is_name;
+use sampan_api::{
+    is_name,
+    views::{
+        Endpoint, EndpointAddress, EndpointPort, EndpointSlice, EndpointSubset, EndpointSubsetPort, Endpoints, ForNode,
+        ForZone, ObjectReference,
+    },
+};
 use sampan_printers::{
     columns::{AGE, NAME, first, or_else, standard},
     json::plain,
@@ -19,18 +25,18 @@ pub(crate) const ENDPOINTS: Strategy = Strategy {
     validate,
     type_rules: &[
         ("EndpointAddress", Scope::Client, |address, causes| {
-            not_loopback("ip", address["ip"].text(), causes)
+            not_loopback("ip", EndpointAddress::new(address).ip(), causes)
         }),
         ("Endpoint", Scope::Client, hints),
         ("EndpointPort", Scope::Client, |port, causes| {
-            let name = Some(port["name"].text()).filter(|name| !name.is_empty());
+            let name = Some(EndpointPort::new(port).name()).filter(|name| !name.is_empty());
             causes.formats("name", &formats::DNS_LABEL, name);
         }),
     ],
     columns: &[
         NAME,
         standard("ENDPOINTS", |o, _| {
-            first(o["subsets"].items().iter().flat_map(ready_sockets), "<none>")
+            first(Endpoints::new(o).subsets().iter().flat_map(ready_sockets), "<none>")
         }),
         AGE,
     ],
@@ -44,12 +50,12 @@ pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     validate_client: validate_addresses,
     columns: &[
         NAME,
-        standard("ADDRESSTYPE", |o, _| o["addressType"].text().to_owned()),
+        standard("ADDRESSTYPE", |o, _| EndpointSlice::new(o).address_type().to_owned()),
         standard("PORTS", |o, _| {
-            first(o["ports"].items().iter().map(endpoint_port), "<unset>")
+            first(EndpointSlice::new(o).ports().iter().map(endpoint_port), "<unset>")
         }),
         standard("ENDPOINTS", |o, _| {
-            first(o["endpoints"].items().iter().flat_map(addresses), "<unset>")
+            first(EndpointSlice::new(o).endpoints().iter().flat_map(addresses), "<unset>")
         }),
         AGE,
     ],
@@ -57,24 +63,23 @@ pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
 };
 
 fn validate(object: &Document, causes: &mut Causes) {
-    for (at, subset) in object["subsets"].indexed() {
-        let mut count = 0;
-        for field in ["addresses", "notReadyAddresses"] {
-            for (number, one) in subset[field].indexed() {
-                address(
-                    format_args!("subsets[{at}].{field}[{number}].ip"),
-                    one["ip"].text(),
-                    one,
-                    causes,
-                );
-                count += 1;
+    for (at, subset) in object.get(Endpoints::SUBSETS).iter().enumerate() {
+        let lists = [
+            ("addresses", subset.addresses()),
+            ("notReadyAddresses", subset.not_ready_addresses()),
+        ];
+        for (field, addresses) in lists {
+            for (number, one) in addresses.iter().enumerate() {
+                let field = format_args!("subsets[{at}].{field}[{number}].ip");
+                address(field, one.ip(), one.target_ref(), causes);
             }
         }
-        if count == 0 {
+        if lists.iter().all(|(_, addresses)| addresses.is_empty()) {
             causes.add(format!("subsets[{at}]"), "required: addresses or notReadyAddresses");
         }
-        let needs_names = subset["ports"].items().len() > 1;
-        for (number, one) in subset["ports"].indexed() {
+
+        let needs_names = subset.ports().len() > 1;
+        for (number, one) in subset.ports().iter().enumerate() {
             port(&format!("subsets[{at}].ports[{number}]"), one, needs_names, causes);
         }
     }
@@ -82,31 +87,32 @@ fn validate(object: &Document, causes: &mut Causes) {
 
 /// Refuses the ports and addresses that nodes could not serve.
 fn validate_slice(slice: &Document, causes: &mut Causes) {
-    for (at, port) in slice["ports"].indexed() {
-        if port["port"].number() != 0 {
-            causes.port_number(format_args!("ports[{at}].port"), port["port"].number());
+    for (at, port) in slice.get(EndpointSlice::PORTS).iter().enumerate() {
+        if let Some(number) = port.port().filter(|number| *number != 0) {
+            causes.port_number(format_args!("ports[{at}].port"), number);
         }
     }
-    for (at, endpoint) in slice["endpoints"].indexed().filter(|_| slice["addressType"] != "FQDN") {
-        for (number, ip) in endpoint["addresses"].indexed() {
-            address(
-                format_args!("endpoints[{at}].addresses[{number}]"),
-                ip.text(),
-                endpoint,
-                causes,
-            );
+
+    if slice.get(EndpointSlice::ADDRESS_TYPE) == EndpointSlice::ADDRESS_TYPE_FQDN {
+        return;
+    }
+    for (at, endpoint) in slice.get(EndpointSlice::ENDPOINTS).iter().enumerate() {
+        for (number, ip) in endpoint.addresses().iter().enumerate() {
+            let field = format_args!("endpoints[{at}].addresses[{number}]");
+            address(field, ip, endpoint.target_ref(), causes);
         }
     }
 }
 
-fn address(field: impl Display, text: &str, endpoint: &Value, causes: &mut Causes) {
+fn address(field: impl Display, text: &str, target: ObjectReference<'_>, causes: &mut Causes) {
     let is_link_local = |ip| match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
     };
     let is_of_host = |ip: IpAddr| !ip.is_unspecified() && !ip.is_multicast();
     // A pod on the host's network has its node's address, which may be link-local.
-    let is_pod = endpoint["targetRef"]["kind"] == "Pod";
+    let is_pod = target.kind() == "Pod";
+
     if !text
         .parse()
         .is_ok_and(|ip| is_of_host(ip) && (is_pod || !is_link_local(ip)))
@@ -116,24 +122,27 @@ fn address(field: impl Display, text: &str, endpoint: &Value, causes: &mut Cause
     }
 }
 
-fn port(path: &str, port: &Value, needs_name: bool, causes: &mut Causes) {
-    causes.port_number(format_args!("{path}.port"), port["port"].number());
-    match port["name"].text() {
+fn port(path: &str, port: EndpointSubsetPort<'_>, needs_name: bool, causes: &mut Causes) {
+    causes.port_number(format_args!("{path}.port"), port.port());
+    match port.name() {
         "" if needs_name => causes.add(format!("{path}.name"), "required where there are several ports"),
         name if name.is_empty() || is_dns_label(name) => {}
         name => causes.add(format!("{path}.name"), bad_dns_label(name, "name of a port")),
     }
 }
 
-fn addresses(endpoint: &Value) -> impl Iterator<Item = String> {
-    endpoint["addresses"].items().iter().map(plain)
+fn addresses(endpoint: Endpoint<'_>) -> impl Iterator<Item = String> {
+    endpoint.addresses().as_slice().iter().map(plain)
 }
 
 /// Returns each ready address of a subset with each of its ports.
-fn ready_sockets(subset: &Value) -> Vec<String> {
-    let addresses = || subset["addresses"].items().iter().map(|address| address["ip"].text());
-    let with_port = |port: &Value| {
-        let port = port["port"].number();
+fn ready_sockets(subset: EndpointSubset<'_>) -> Vec<String> {
+    let addresses = || subset.addresses().iter().map(EndpointAddress::ip);
+    if subset.ports().is_empty() {
+        return addresses().map(str::to_owned).collect();
+    }
+
+    let with_port = |port: i64| {
         addresses().map(move |ip| {
             if ip.contains(':') {
                 format!("[{ip}]:{port}")
@@ -142,16 +151,13 @@ fn ready_sockets(subset: &Value) -> Vec<String> {
             }
         })
     };
-    match subset["ports"].items() {
-        [] => addresses().map(str::to_owned).collect(),
-        ports => ports.iter().flat_map(with_port).collect(),
-    }
+    subset.ports().iter().flat_map(|port| with_port(port.port())).collect()
 }
 
 /// Returns the number or name of a port. A port without either means all ports.
-fn endpoint_port(port: &Value) -> String {
-    match port["port"].number() {
-        0 => or_else(port["name"].text(), "*"),
+fn endpoint_port(port: EndpointPort<'_>) -> String {
+    match port.port().unwrap_or(0) {
+        0 => or_else(port.name(), "*"),
         number => number.to_string(),
     }
 }
@@ -162,19 +168,21 @@ fn not_loopback(field: impl Display, text: &str, causes: &mut Causes) {
 }
 
 fn validate_addresses(stored: Option<&Document>, slice: &Document, causes: &mut Causes) {
-    let family = slice["addressType"].text();
-    let stored_family = stored.and_then(|stored| stored["addressType"].as_str());
+    let family = slice.get(EndpointSlice::ADDRESS_TYPE);
+    let stored_family = stored.and_then(|stored| stored[EndpointSlice::ADDRESS_TYPE.name].as_str());
     if stored_family.is_some_and(|stored| stored != family) {
         causes.immutable("addressType", ": delete the object and create it again");
     }
 
-    for (at, endpoint) in slice["endpoints"].indexed() {
+    for (at, endpoint) in slice.get(EndpointSlice::ENDPOINTS).iter().enumerate() {
         let field = format_args!("endpoints[{at}].addresses");
-        for text in endpoint["addresses"].strings() {
+        for text in endpoint.addresses().json().strings() {
             not_loopback(field, text, causes);
             let is_right = match family {
-                "FQDN" => text.trim_end_matches('.').contains('.') && is_name(text.trim_end_matches('.')),
-                _ => text.contains(':') == (family == "IPv6"),
+                EndpointSlice::ADDRESS_TYPE_FQDN => {
+                    text.trim_end_matches('.').contains('.') && is_name(text.trim_end_matches('.'))
+                }
+                _ => text.contains(':') == (family == EndpointSlice::ADDRESS_TYPE_IPV6),
             };
             causes.add_if(
                 !is_right,
@@ -186,12 +194,31 @@ fn validate_addresses(stored: Option<&Document>, slice: &Document, causes: &mut 
 }
 
 fn hints(endpoint: &Value, causes: &mut Causes) {
-    for (list, format) in [("forZones", &formats::LABEL_VALUE), ("forNodes", &formats::NAME)] {
-        let (field, mut seen) = (format_args!("hints.{list}"), HashSet::new());
-        let names = || endpoint["hints"][list].items().iter().map(|hint| hint["name"].text());
-        causes.formats(field, format, names());
-        causes.add_if(!names().all(|name| seen.insert(name)), field, "has a name twice");
-    }
+    let hints = Endpoint::new(endpoint).hints();
+    hinted_names(
+        "hints.forZones",
+        &formats::LABEL_VALUE,
+        hints.for_zones().iter().map(ForZone::name),
+        causes,
+    );
+    hinted_names(
+        "hints.forNodes",
+        &formats::NAME,
+        hints.for_nodes().iter().map(ForNode::name),
+        causes,
+    );
+}
+
+fn hinted_names<'a>(
+    field: &str,
+    format: &formats::Format,
+    mut names: impl Iterator<Item = &'a str> + Clone,
+    causes: &mut Causes,
+) {
+    causes.formats(field, format, names.clone());
+
+    let mut seen = HashSet::new();
+    causes.add_if(!names.all(|name| seen.insert(name)), field, "has a name twice");
 }
 
 #[cfg(test)]

@@ -1,17 +1,18 @@
 //! The kind Event of `events.k8s.io/v1`: the stored Events of `v1` with other names for some fields.
+use sampan_api::views::Event;
 use serde_json::Value;
 
 pub const API_VERSION: &str = "events.k8s.io/v1";
 
 /// Names of fields in `events.k8s.io/v1`, and in `v1`.
 const RENAMED: [(&str, &str); 7] = [
-    ("regarding", "involvedObject"),
-    ("note", "message"),
-    ("reportingController", "reportingComponent"),
-    ("deprecatedSource", "source"),
-    ("deprecatedFirstTimestamp", "firstTimestamp"),
-    ("deprecatedLastTimestamp", "lastTimestamp"),
-    ("deprecatedCount", "count"),
+    ("regarding", Event::INVOLVED_OBJECT.name),
+    ("note", Event::MESSAGE.name),
+    ("reportingController", Event::REPORTING_COMPONENT.name),
+    ("deprecatedSource", Event::SOURCE.name),
+    ("deprecatedFirstTimestamp", Event::FIRST_TIMESTAMP.name),
+    ("deprecatedLastTimestamp", Event::LAST_TIMESTAMP.name),
+    ("deprecatedCount", Event::COUNT.name),
 ];
 
 fn rename(event: &mut Value, api_version: &str, names: impl Iterator<Item = (&'static str, &'static str)>) {
@@ -21,7 +22,7 @@ fn rename(event: &mut Value, api_version: &str, names: impl Iterator<Item = (&'s
             fields.insert(to.to_owned(), value);
         }
     }
-    if let Some(version) = fields.get_mut("apiVersion") {
+    if let Some(version) = fields.get_mut(Event::API_VERSION.name) {
         *version = api_version.into();
     }
 }

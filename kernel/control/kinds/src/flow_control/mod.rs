@@ -1,5 +1,9 @@
 //! FlowSchemas and PriorityLevelConfigurations. The crate `sampan-objects` validates and applies them.
-use crate::{FieldValue, Strategy};
+use crate::Strategy;
+use sampan_api::views::{
+    FlowSchema, FlowSchemaCondition, FlowSchemaSpec, LimitedPriorityLevelConfiguration, PriorityLevelConfiguration,
+    QueuingConfiguration,
+};
 use sampan_printers::{
     columns::{AGE, NAME, or_else, or_none, standard},
     json::{condition, plain},
@@ -11,15 +15,17 @@ pub(crate) const FLOW_SCHEMA: Strategy = Strategy {
     columns: &[
         NAME,
         standard("PRIORITYLEVEL", |o, _| {
-            cell(&o["spec"]["priorityLevelConfiguration"]["name"])
+            or_none(FlowSchema::new(o).spec().priority_level_configuration().name())
         }),
-        standard("MATCHINGPRECEDENCE", |o, _| cell(&o["spec"]["matchingPrecedence"])),
+        standard("MATCHINGPRECEDENCE", |o, _| {
+            cell(&o[FlowSchema::SPEC][FlowSchemaSpec::MATCHING_PRECEDENCE])
+        }),
         standard("DISTINGUISHERMETHOD", |o, _| {
-            cell(&o["spec"]["distinguisherMethod"]["type"])
+            or_none(FlowSchema::new(o).spec().distinguisher_method().type_())
         }),
         AGE,
         standard("MISSINGPL", |o, _| {
-            or_else(condition(o, "Dangling")["status"].text(), "?")
+            or_else(FlowSchemaCondition::new(condition(o, "Dangling")).status(), "?")
         }),
     ],
     ..Strategy::DEFAULT
@@ -29,22 +35,31 @@ pub(crate) const PRIORITY_LEVEL: Strategy = Strategy {
     kinds: &["PriorityLevelConfiguration"],
     columns: &[
         NAME,
-        standard("TYPE", |o, _| cell(&o["spec"]["type"])),
-        standard("NOMINALCONCURRENCYSHARES", |o, _| {
-            cell(&o["spec"]["limited"]["nominalConcurrencyShares"])
+        standard("TYPE", |o, _| {
+            or_none(PriorityLevelConfiguration::new(o).spec().type_())
         }),
-        standard("QUEUES", |o, _| queuing(o, "queues")),
-        standard("HANDSIZE", |o, _| queuing(o, "handSize")),
-        standard("QUEUELENGTHLIMIT", |o, _| queuing(o, "queueLengthLimit")),
+        standard("NOMINALCONCURRENCYSHARES", |o, _| {
+            cell(&limited(o).json()[LimitedPriorityLevelConfiguration::NOMINAL_CONCURRENCY_SHARES])
+        }),
+        standard("QUEUES", |o, _| queuing(o, QueuingConfiguration::QUEUES.name)),
+        standard("HANDSIZE", |o, _| queuing(o, QueuingConfiguration::HAND_SIZE.name)),
+        standard("QUEUELENGTHLIMIT", |o, _| {
+            queuing(o, QueuingConfiguration::QUEUE_LENGTH_LIMIT.name)
+        }),
         AGE,
     ],
     ..Strategy::DEFAULT
 };
 
+/// Shows `<none>` for an absent number, where a view would have its default.
 fn cell(value: &Value) -> String {
     or_none(&plain(value))
 }
 
 fn queuing(level: &Value, field: &str) -> String {
-    cell(&level["spec"]["limited"]["limitResponse"]["queuing"][field])
+    cell(&limited(level).limit_response().queuing().json()[field])
+}
+
+fn limited(level: &Value) -> LimitedPriorityLevelConfiguration<'_> {
+    PriorityLevelConfiguration::new(level).spec().limited()
 }

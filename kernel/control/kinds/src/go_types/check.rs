@@ -29,6 +29,7 @@ fn check_value(field: Field, path: Path<'_>, value: &Value, causes: &mut Causes)
     if value.is_null() || causes.0.len() >= MAX_REPORTED {
         return;
     }
+
     let field = field.alternative(value);
     match (field.shape, value) {
         (Shape::List, Value::Array(items)) => {

@@ -124,7 +124,9 @@ pub fn keep_status(stored: &Object, next: &mut Object) {
     let Some(field) = status_of(&stored.api_version, &stored.kind) else {
         return;
     };
-    let (before, mut after) = (stored.field_value("status"), next.field_value("status"));
+
+    let before = stored.field_value("status");
+    let mut after = next.field_value("status");
     if is_equivalent(field, &before, &after) {
         next.fields.take_from(&stored.fields, "status");
     } else if after.is_object() {

@@ -25,7 +25,8 @@ pub fn normalize(stored: Option<&Document>, next: &mut Document) {
 
 /// Returns whether the value has changed.
 fn normalize_value(field: Field, value: &mut Value, drops_zeros: bool) -> bool {
-    let (field, mut changed) = (field.alternative(value), false);
+    let field = field.alternative(value);
+    let mut changed = false;
     match value {
         Value::Array(items) => {
             for item in items {

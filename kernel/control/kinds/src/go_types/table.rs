@@ -147,7 +147,10 @@ impl Table {
 
 /// Returns the table, or the first line that does not have its format. A test checks that there is none.
 fn parse(text: &'static str) -> Result<Table, &'static str> {
-    let (mut messages, mut fields, mut package) = (Vec::new(), Vec::new(), ("", ""));
+    let mut messages = Vec::new();
+    let mut fields = Vec::new();
+    let mut package = ("", "");
+
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("package ") {
             package = rest.split_once(' ').ok_or(line)?;
@@ -163,6 +166,7 @@ fn parse(text: &'static str) -> Result<Table, &'static str> {
             });
         }
     }
+
     let indexes: HashMap<_, u16> = messages.iter().map(|it| (it.api_version, it.name)).zip(0..).collect();
     for (at, line) in fields {
         let message = &mut messages[at];
@@ -178,12 +182,16 @@ fn parse(text: &'static str) -> Result<Table, &'static str> {
 
 fn parse_field(line: &'static str, find: impl Fn(&'static str) -> Option<u16>) -> Option<Field> {
     let mut words = line.split_whitespace();
-    let (number, name, value) = (words.next()?.parse().ok()?, words.next()?, words.next()?);
+    let number = words.next()?.parse().ok()?;
+    let name = words.next()?;
+    let value = words.next()?;
+
     let shape = match value.as_bytes().first()? {
         b'[' => Shape::List,
         b'{' => Shape::Map,
         _ => Shape::One,
     };
+
     let value = match value.trim_matches(['[', ']', '{', '}']) {
         "bool" => Type::Bool,
         "int32" => Type::Int32,
@@ -198,6 +206,7 @@ fn parse_field(line: &'static str, find: impl Fn(&'static str) -> Option<u16>) -
         "MicroTime" => Type::MicroTime,
         message => Type::Message(find(message)?),
     };
+
     Some(Field {
         number,
         name: (name != "-").then_some(name),

@@ -10,7 +10,12 @@ use network_annotations::{
     hosts::{Claims, HELD_SINCE, Hosts, Id, OWNED_HOSTS, SHARE_HOSTS, Use},
     ingress::{self, Class},
 };
-use sampan_api::{ApiError, Meta, Object, Selection, ingress_references::INGRESSES, time::Timestamp};
+use sampan_api::{
+    ApiError, Meta, Object, Selection,
+    ingress_references::INGRESSES,
+    time::Timestamp,
+    views::{Ingress, IngressClass},
+};
 use sampan_state::{Snapshot, features};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -84,7 +89,7 @@ pub(super) fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), Ap
     let created = request
         .stored
         .map_or(Some(request.now), |stored| stored.metadata.creation_timestamp);
-    let read = |one: &Document| claims(&one.metadata, &one["spec"], created, &classes);
+    let read = |one: &Document| claims(&one.metadata, one.get(Ingress::SPEC).json(), created, &classes);
     let Some(mut own) = read(next).filter(|own| {
         request
             .stored
@@ -127,7 +132,11 @@ pub(super) fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), Ap
 /// Refuses a class with which Sampan would begin to serve an older Ingress for the host of another namespace.
 pub(super) fn admit_class(request: &Request<'_>, next: &Document) -> Result<(), ApiError> {
     let created = request.stored.and_then(|stored| stored.metadata.creation_timestamp);
-    let class = class_of(&next.metadata, &next["spec"], created.or(Some(request.now)));
+    let class = class_of(
+        &next.metadata,
+        next.get(IngressClass::SPEC).json(),
+        created.or(Some(request.now)),
+    );
     let mut after = classes(request.state);
     after.retain(|other| other.name() != class.name());
     after.insert(after.partition_point(|other| other.name() < class.name()), class);

@@ -9,7 +9,7 @@ use network_annotations::{
     ingress::{self, CLASS, Class, FILTER, OWN_CLASS, Route},
     nginx::Access,
 };
-use sampan_api::{ApiError, Meta, Selection, ingress_references::INGRESSES};
+use sampan_api::{ApiError, Meta, Selection, ingress_references::INGRESSES, views::Ingress};
 use serde_json::Value;
 use std::{cell::LazyCell, collections::BTreeSet};
 
@@ -53,7 +53,7 @@ pub(super) fn admit(request: &Request<'_>, next: &Document) -> Result<(), ApiErr
         return Ok(());
     }
     let classes = classes(request.state);
-    let facts = |one: &Document| Facts::of(&one.metadata, &one["spec"], &classes);
+    let facts = |one: &Document| Facts::of(&one.metadata, one.get(Ingress::SPEC).json(), &classes);
     let own = facts(next);
     if !own.is_restricted || request.stored.is_some_and(|stored| facts(stored) == own) {
         return Ok(());

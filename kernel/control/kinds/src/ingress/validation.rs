@@ -1,12 +1,16 @@
 //! Kubernetes' rules of Ingresses and IngressClasses.
 use crate::{
-    Causes, Document, FieldValue, formats,
+    Causes, Document, formats,
     names::{is_dns_label, is_domain_with_path, is_port_name},
 };
 use network_annotations::ingress::CLASS as CLASS_ANNOTATION;
 use sampan_api::{
     ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
     is_name,
+    views::{
+        HTTPIngressPath, Ingress, IngressBackend, IngressClass, IngressClassParametersReference, IngressRule,
+        IngressServiceBackend, IngressTLS, TypedLocalObjectReference, TypedObjectReference,
+    },
 };
 use serde_json::Value;
 use std::net::IpAddr;
@@ -19,46 +23,50 @@ const FORBIDDEN_PATH_ENDINGS: [&str; 2] = ["/..", "/."];
 const MAX_CONTROLLER_BYTES: usize = 250;
 
 pub fn ingress(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
+    let spec = object.get(Ingress::SPEC);
     annotations(object, causes);
-    let rules = spec["rules"].items();
-    if rules.is_empty() && spec["defaultBackend"].is_null() {
+    if spec.rules().is_empty() && !spec.default_backend().is_set() {
         causes.add("spec", "required: defaultBackend or rules");
     }
-    if let Some(class) = spec["ingressClassName"].as_str() {
+
+    if let Some(class) = spec.ingress_class_name() {
         causes.name("spec.ingressClassName", class);
-        if object
-            .metadata
-            .annotations
-            .get(CLASS_ANNOTATION)
-            .is_some_and(|annotated| annotated != class)
-        {
+        let annotated = object.metadata.annotations.get(CLASS_ANNOTATION);
+        if annotated.is_some_and(|annotated| annotated != class) {
             let field = format!("metadata.annotations.{CLASS_ANNOTATION}");
             causes.add(field, "must match spec.ingressClassName, or be left out");
         }
     }
-    if !spec["defaultBackend"].is_null() {
-        backend("spec.defaultBackend", &spec["defaultBackend"], causes);
+
+    if spec.default_backend().is_set() {
+        backend("spec.defaultBackend", spec.default_backend(), causes);
     }
-    for (at, rule) in rules.iter().enumerate() {
-        let at = format!("spec.rules[{at}]");
-        if let Some(name) = rule["host"].as_str().filter(|name| !name.is_empty()) {
-            host(format!("{at}.host"), name, causes);
-        }
-        let paths = rule["http"]["paths"].items();
-        if !rule["http"].is_null() && paths.is_empty() {
-            causes.add(format!("{at}.http.paths"), "required: at least one");
-        }
-        for (number, one) in paths.iter().enumerate() {
-            path(&format!("{at}.http.paths[{number}]"), one, causes);
-        }
+    for (at, one) in spec.rules().iter().enumerate() {
+        rule(&format!("spec.rules[{at}]"), one, causes);
     }
-    for (at, tls) in spec["tls"].indexed() {
-        for (number, name) in tls["hosts"].indexed() {
-            let name = name.text();
+
+    for (at, tls) in spec.tls().iter().enumerate() {
+        for (number, name) in tls.hosts().iter().enumerate() {
             host(format!("spec.tls[{at}].hosts[{number}]"), name, causes);
         }
-        causes.optional_name(format_args!("spec.tls[{at}].secretName"), &tls["secretName"]);
+        causes.optional_name(
+            format_args!("spec.tls[{at}].secretName"),
+            &tls.json()[IngressTLS::SECRET_NAME],
+        );
+    }
+}
+
+fn rule(at: &str, rule: IngressRule<'_>, causes: &mut Causes) {
+    if !rule.host().is_empty() {
+        host(format!("{at}.host"), rule.host(), causes);
+    }
+
+    let paths = rule.http().paths();
+    if rule.http().is_set() && paths.is_empty() {
+        causes.add(format!("{at}.http.paths"), "required: at least one");
+    }
+    for (number, one) in paths.iter().enumerate() {
+        path(&format!("{at}.http.paths[{number}]"), one, causes);
     }
 }
 
@@ -86,10 +94,10 @@ fn host(field: String, name: &str, causes: &mut Causes) {
     }
 }
 
-fn path(at: &str, path: &Value, causes: &mut Causes) {
-    let text = path["path"].text();
+fn path(at: &str, path: HTTPIngressPath<'_>, causes: &mut Causes) {
+    let text = path.path();
     let field = || format!("{at}.path");
-    match path["pathType"].text() {
+    match path.path_type().unwrap_or_default() {
         "" => causes.add(
             format!("{at}.pathType"),
             "required: Exact, Prefix or ImplementationSpecific",
@@ -108,21 +116,26 @@ fn path(at: &str, path: &Value, causes: &mut Causes) {
         }
         _ => {}
     }
-    backend(&format!("{at}.backend"), &path["backend"], causes);
+
+    backend(&format!("{at}.backend"), path.backend(), causes);
 }
 
-fn backend(at: &str, backend: &Value, causes: &mut Causes) {
-    let (service, resource) = (&backend["service"], &backend["resource"]);
-    match (service.is_null(), resource.is_null()) {
-        (true, true) => causes.add(at, "required: service or resource"),
-        (false, false) => causes.add(at, "must not have both service and resource"),
-        (true, false) => causes.required(format_args!("{at}.resource"), resource, &["kind", "name"]),
-        (false, true) => self::service(&format!("{at}.service"), service, causes),
+fn backend(at: &str, backend: IngressBackend<'_>, causes: &mut Causes) {
+    let resource = backend.resource();
+    let required = [
+        TypedLocalObjectReference::KIND.name,
+        TypedLocalObjectReference::NAME.name,
+    ];
+    match (backend.service().is_set(), resource.is_set()) {
+        (false, false) => causes.add(at, "required: service or resource"),
+        (true, true) => causes.add(at, "must not have both service and resource"),
+        (false, true) => causes.required(format_args!("{at}.resource"), resource.json(), &required),
+        (true, false) => service(&format!("{at}.service"), backend.service(), causes),
     }
 }
 
-fn service(at: &str, service: &Value, causes: &mut Causes) {
-    match service["name"].text() {
+fn service(at: &str, service: IngressServiceBackend<'_>, causes: &mut Causes) {
+    match service.name() {
         "" => causes.add(format!("{at}.name"), "required"),
         name if !is_dns_label(name) => {
             let message =
@@ -131,8 +144,9 @@ fn service(at: &str, service: &Value, causes: &mut Causes) {
         }
         _ => {}
     }
-    let name = service["port"]["name"].text();
-    let number = service["port"]["number"].number();
+
+    let name = service.port().name();
+    let number = service.port().number();
     match (name, number) {
         ("", 0) => causes.add(format!("{at}.port"), "required: name or number"),
         (_, ..=-1 | 1..) if !name.is_empty() => causes.add(format!("{at}.port"), "must not have both name and number"),
@@ -148,8 +162,8 @@ fn service(at: &str, service: &Value, causes: &mut Causes) {
 }
 
 pub fn class(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    let controller = spec["controller"].text();
+    let spec = object.get(IngressClass::SPEC);
+    let controller = spec.controller();
     let field = "spec.controller";
     if controller.is_empty() {
         causes.add(field, "required: as in \"sampan.dev/ingress\"");
@@ -159,17 +173,18 @@ pub fn class(object: &Document, causes: &mut Causes) {
         let message = format!("\"{controller}\" is not a domain-prefixed path, such as \"sampan.dev/ingress\"");
         causes.add(field, message);
     }
-    let parameters = &spec["parameters"];
-    if parameters.is_null() {
-        return;
+
+    if spec.parameters().is_set() {
+        parameters(spec.parameters(), causes);
     }
-    for field in ["kind", "name"] {
-        if parameters[field].text().is_empty() {
-            causes.add(format!("spec.parameters.{field}"), "required");
-        }
-    }
-    let namespace = parameters["namespace"].text();
-    match parameters["scope"].as_str().unwrap_or("Cluster") {
+}
+
+fn parameters(parameters: IngressClassParametersReference<'_>, causes: &mut Causes) {
+    causes.add_if(parameters.kind().is_empty(), "spec.parameters.kind", "required");
+    causes.add_if(parameters.name().is_empty(), "spec.parameters.name", "required");
+
+    let namespace = parameters.namespace().unwrap_or_default();
+    match parameters.scope().unwrap_or("Cluster") {
         "Cluster" if !namespace.is_empty() => {
             causes.add("spec.parameters.namespace", "must not be set with scope: Cluster")
         }
@@ -183,10 +198,10 @@ pub fn class(object: &Document, causes: &mut Causes) {
 /// Checks the formats in the reference to an object that `parent` has in a field.
 pub fn reference(field: &str, parent: &Value, causes: &mut Causes) {
     for (name, format) in [
-        ("apiGroup", &formats::NAME),
-        ("kind", &formats::PATH_SEGMENT),
-        ("name", &formats::PATH_SEGMENT),
-        ("namespace", &formats::DNS_LABEL),
+        (TypedObjectReference::API_GROUP.name, &formats::NAME),
+        (TypedObjectReference::KIND.name, &formats::PATH_SEGMENT),
+        (TypedObjectReference::NAME.name, &formats::PATH_SEGMENT),
+        (TypedObjectReference::NAMESPACE.name, &formats::DNS_LABEL),
     ] {
         causes.formats(format_args!("{field}.{name}"), format, parent[field][name].as_str());
     }

@@ -1,11 +1,14 @@
 //! LimitRanges. A name that nothing would enforce is refused. The state applies them to new objects.
 use crate::{
-    Causes, Document, FieldValue, Strategy,
+    Causes, Document, Strategy,
     pod::rules::millis,
     strategy::{Defaults, text},
     type_table::Scope,
 };
-use sampan_api::{quantity, quota};
+use sampan_api::{
+    quantity, quota,
+    views::{self, LimitRange, LimitRangeItem},
+};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,16 +24,16 @@ pub(crate) const LIMIT_RANGE: Strategy = Strategy {
 };
 
 /// Checks a map of quantities, and returns the valid ones in thousandths.
-pub(crate) fn amounts<'a>(at: &str, map: &'a Value, causes: &mut Causes) -> BTreeMap<&'a str, i64> {
+pub(crate) fn amounts<'a>(at: &str, map: views::Map<'a, &'a Value>, causes: &mut Causes) -> BTreeMap<&'a str, i64> {
     let mut valid = BTreeMap::new();
-    for (number, (name, value)) in map.entries().enumerate() {
+    for (number, (name, value)) in map.iter().enumerate() {
         if number == MAX_AMOUNTS {
             causes.add(at, format!("has more than {MAX_AMOUNTS} entries"));
             break;
         }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         match quantity::millis(&text) {
-            Ok(amount @ 0..) => drop(valid.insert(name.as_str(), amount)),
+            Ok(amount @ 0..) => drop(valid.insert(name, amount)),
             Ok(_) => causes.add(
                 format!("{at}.{name}"),
                 format!("{text} is negative: expected 0 or more"),
@@ -42,33 +45,47 @@ pub(crate) fn amounts<'a>(at: &str, map: &'a Value, causes: &mut Causes) -> BTre
 }
 
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
     let mut types = BTreeSet::new();
-    for (number, item) in spec["limits"].indexed() {
-        let (at, of) = (format!("spec.limits[{number}]"), item["type"].text());
+    for (number, item) in object.get(LimitRange::SPEC).limits().iter().enumerate() {
+        let at = format!("spec.limits[{number}]");
+        let of = item.type_();
         if !types.insert(of) {
             causes.add(format!("{at}.type"), format!("\"{of}\" is a duplicate"));
         }
-        // For each resource, the previous field with an amount. The amounts must ascend in the order of the fields below.
-        let mut lower = BTreeMap::new();
-        for field in ["min", "defaultRequest", "default", "max", "maxLimitRequestRatio"] {
-            for (name, amount) in amounts(&format!("{at}.{field}"), &item[field], causes) {
-                let applies = match of {
-                    "PersistentVolumeClaim" => name == "storage" && matches!(field, "min" | "max"),
-                    _ => quota::is_of_containers(name) && (of != "Pod" || !field.starts_with("default")),
-                };
-                let floor = match field {
-                    "maxLimitRequestRatio" => Some(("1", 1000)),
-                    _ => lower.insert(name, (field, amount)),
-                };
-                if !applies {
-                    causes.add(
-                        format!("{at}.{field}.{name}"),
-                        format!("does not apply to the type {of}"),
-                    );
-                } else if let Some((other, _)) = floor.filter(|(_, least)| amount < *least) {
-                    causes.add(format!("{at}.{field}.{name}"), format!("must not be less than {other}"));
-                }
+        validate_item(&at, item, causes);
+    }
+}
+
+fn validate_item(at: &str, item: LimitRangeItem<'_>, causes: &mut Causes) {
+    let of = item.type_();
+    // For each resource, the previous field with an amount. The amounts must ascend in the order of the fields below.
+    let mut lower = BTreeMap::new();
+
+    for (field, map) in [
+        ("min", item.min()),
+        ("defaultRequest", item.default_request()),
+        ("default", item.default()),
+        ("max", item.max()),
+        ("maxLimitRequestRatio", item.max_limit_request_ratio()),
+    ] {
+        for (name, amount) in amounts(&format!("{at}.{field}"), map, causes) {
+            let applies = match of {
+                LimitRangeItem::TYPE_PERSISTENT_VOLUME_CLAIM => name == "storage" && matches!(field, "min" | "max"),
+                LimitRangeItem::TYPE_POD if field.starts_with("default") => false,
+                _ => quota::is_of_containers(name),
+            };
+            let floor = match field {
+                "maxLimitRequestRatio" => Some(("1", 1000)),
+                _ => lower.insert(name, (field, amount)),
+            };
+
+            if !applies {
+                causes.add(
+                    format!("{at}.{field}.{name}"),
+                    format!("does not apply to the type {of}"),
+                );
+            } else if let Some((other, _)) = floor.filter(|(_, least)| amount < *least) {
+                causes.add(format!("{at}.{field}.{name}"), format!("must not be less than {other}"));
             }
         }
     }
@@ -76,14 +93,17 @@ fn validate(object: &Document, causes: &mut Causes) {
 
 /// The default limit of a container is the maximum, and its default request the default limit or else the minimum.
 fn container_limits(item: &mut Map<String, Value>) -> Defaults {
-    if text(item, "type") != "Container" {
+    const MIN: &str = LimitRangeItem::MIN.name;
+    const MAX: &str = LimitRangeItem::MAX.name;
+    const LIMIT: &str = LimitRangeItem::DEFAULT.name;
+    const REQUEST: &str = LimitRangeItem::DEFAULT_REQUEST.name;
+
+    if text(item, LimitRangeItem::TYPE.name) != LimitRangeItem::TYPE_CONTAINER {
         return Vec::new();
     }
+
     let mut defaults = Vec::new();
-    for (name, sources) in [
-        ("defaultRequest", &["min", "max", "default", "defaultRequest"][..]),
-        ("default", &["max", "default"]),
-    ] {
+    for (name, sources) in [(REQUEST, &[MIN, MAX, LIMIT, REQUEST][..]), (LIMIT, &[MAX, LIMIT])] {
         let given = sources
             .iter()
             .filter_map(|source| item.get(*source)?.as_object().cloned());
@@ -97,11 +117,18 @@ fn container_limits(item: &mut Map<String, Value>) -> Defaults {
 }
 
 fn bounds(item: &Value, causes: &mut Causes) {
-    let is_unbounded = item["min"].get("storage").is_none() && item["max"].get("storage").is_none();
-    let message = "required: the least or the most storage";
-    causes.add_if(item["type"] == "PersistentVolumeClaim" && is_unbounded, "max", message);
-    for (name, ratio) in item["maxLimitRequestRatio"].entries() {
-        if let [Some(ratio), Some(min @ 1..), Some(max)] = [ratio, &item["min"][name], &item["max"][name]].map(millis) {
+    let item = LimitRangeItem::new(item);
+    let is_of_claims = item.type_() == LimitRangeItem::TYPE_PERSISTENT_VOLUME_CLAIM;
+    let is_unbounded = !item.min().contains_key("storage") && !item.max().contains_key("storage");
+    causes.add_if(
+        is_of_claims && is_unbounded,
+        "max",
+        "required: the least or the most storage",
+    );
+
+    for (name, ratio) in item.max_limit_request_ratio().iter() {
+        let amounts = [Some(ratio), item.min().get(name), item.max().get(name)];
+        if let [Some(ratio), Some(min @ 1..), Some(max)] = amounts.map(|amount| amount.and_then(millis)) {
             let is_wrong = i128::from(ratio) * i128::from(min) > i128::from(max) * 1000;
             causes.add_if(
                 is_wrong,

@@ -3,8 +3,12 @@
 //! The state waits for `metadata.finalizers` alone. So a namespace has the finalizer `kubernetes` there, too, and the garbage
 //! collector removes it once the namespace is empty and `spec.finalizers` has no others.
 use crate::{Causes, Document, FieldValue, Strategy, ingress::owned_hosts, names::is_qualified_name};
-use sampan_api::{ApiError, Key, Meta, Object, Operation, Reason, Write, pod_model::well_known};
-use sampan_printers::columns::{AGE, NAME, or_else, standard};
+use sampan_api::{
+    ApiError, Key, Meta, Object, Operation, Reason, Write,
+    pod_model::well_known,
+    views::{Namespace, NamespaceSpec, ObjectMeta},
+};
+use sampan_printers::columns::{AGE, NAME, standard};
 use serde_json::{Value, json};
 
 /// Finalizer that keeps a namespace until its objects are deleted.
@@ -45,22 +49,26 @@ pub(crate) const NAMESPACE: Strategy = Strategy {
     check_deletion,
     before_deletion: |key, _| Some(terminating(key)),
     is_deleted_as_collection: false,
-    columns: &[NAME, standard("STATUS", |o, _| namespace_status(o)), AGE],
+    columns: &[
+        NAME,
+        standard("STATUS", |o, _| namespace_status(Namespace::new(o))),
+        AGE,
+    ],
     ..Strategy::DEFAULT
 };
 
 /// Returns a new namespace, as a creation stores it.
 pub fn new(name: &str) -> Object {
     let mut namespace = Document::default();
-    (namespace.api_version, namespace.kind) = ("v1".to_owned(), "Namespace".to_owned());
+    "v1".clone_into(&mut namespace.api_version);
+    "Namespace".clone_into(&mut namespace.kind);
     name.clone_into(&mut namespace.metadata.name);
     prepare_creation(&mut namespace);
     namespace.into_object()
 }
 
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    for (at, name) in spec["finalizers"].indexed() {
+    for (at, name) in finalizers(object).iter().enumerate() {
         let text = name.text();
         if text != FINALIZER && !(text.contains('/') && is_qualified_name(text)) {
             let message =
@@ -71,11 +79,14 @@ fn validate(object: &Document, causes: &mut Causes) {
 }
 
 fn finalizers(namespace: &Document) -> &[Value] {
-    namespace["spec"]["finalizers"].items()
+    namespace.get(Namespace::SPEC).finalizers().as_slice()
 }
 
 fn set_finalizers(namespace: &mut Document, finalizers: &[Value]) {
-    namespace.set_in_spec("finalizers", (!finalizers.is_empty()).then_some(finalizers).into());
+    namespace.set_in_spec(
+        NamespaceSpec::FINALIZERS.name,
+        (!finalizers.is_empty()).then_some(finalizers).into(),
+    );
 }
 
 /// Gives a new namespace its finalizer and its phase.
@@ -83,11 +94,13 @@ fn prepare_creation(namespace: &mut Document) {
     if !waits_for_objects(&namespace.metadata) {
         namespace.metadata.finalizers.push(FINALIZER.to_owned());
     }
+
     let mut given = finalizers(namespace).to_vec();
     if !given.contains(&FINALIZER.into()) {
         given.push(FINALIZER.into());
     }
     set_finalizers(namespace, &given);
+
     namespace.set("status", json!({"phase": "Active"}));
     label_with_name(namespace);
 }
@@ -109,7 +122,9 @@ pub fn waits_for_objects(namespace: &Meta) -> bool {
 
 /// Takes the finalizers of a write to the subresource `finalize`. Without any, a deleted namespace goes even if it is not empty.
 pub fn finalize(namespace: &mut Document, given: &Document) {
-    let (had, kept) = (finalizers(namespace), finalizers(given));
+    let had = finalizers(namespace);
+    let kept = finalizers(given);
+
     // A namespace of an older server lacks `kubernetes` in its spec, and still waits for its objects.
     let waits_for_others_only = !had.is_empty() && !had.contains(&FINALIZER.into());
     if kept.is_empty() && !waits_for_others_only && namespace.metadata.deletion_timestamp.is_some() {
@@ -125,8 +140,11 @@ fn terminating(key: &Key) -> Write {
 
 /// Adds the label by which NetworkPolicies select a namespace.
 fn label_with_name(namespace: &mut Document) {
-    let (label, name) = (well_known::NAMESPACE_NAME, &namespace.metadata.name);
-    namespace.metadata.labels.insert(label.to_owned(), name.clone());
+    let name = namespace.metadata.name.clone();
+    namespace
+        .metadata
+        .labels
+        .insert(well_known::NAMESPACE_NAME.to_owned(), name);
 }
 
 fn check_deletion(key: &Key) -> Result<(), ApiError> {
@@ -137,9 +155,9 @@ fn check_deletion(key: &Key) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn namespace_status(namespace: &Value) -> String {
-    if !namespace["metadata"]["deletionTimestamp"].is_null() {
+fn namespace_status(namespace: Namespace<'_>) -> String {
+    if namespace.metadata().has(ObjectMeta::DELETION_TIMESTAMP) {
         return "Terminating".to_owned();
     }
-    or_else(namespace["status"]["phase"].text(), "Active")
+    namespace.status().phase().to_owned()
 }

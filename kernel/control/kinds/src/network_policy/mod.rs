@@ -1,6 +1,12 @@
 //! NetworkPolicies. An invalid one must be refused, since ignoring it would admit traffic that it was to block.
-use crate::{Causes, Document, FieldValue, Strategy, address_ranges, names::is_port_name, strategy::Defaults};
-use sampan_api::ranges;
+use crate::{Causes, Document, Strategy, address_ranges, names::is_port_name, strategy::Defaults};
+use sampan_api::{
+    ranges,
+    views::{
+        IPBlock, IntOrString, List, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule,
+        NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
+    },
+};
 use sampan_printers::columns::{AGE, NAME, selector, standard};
 use serde_json::{Map, Value, json};
 
@@ -11,33 +17,64 @@ pub(crate) const NETWORK_POLICY: Strategy = Strategy {
     defaults: &[("NetworkPolicySpec", policy_types)],
     columns: &[
         NAME,
-        standard("POD-SELECTOR", |o, _| selector(&o["spec"]["podSelector"])),
+        standard("POD-SELECTOR", |o, _| {
+            selector(NetworkPolicy::new(o).spec().pod_selector().json())
+        }),
         AGE,
     ],
     ..Strategy::DEFAULT
 };
 
+/// A rule of either direction.
+struct Rule<'a> {
+    path: String,
+    ports: List<'a, NetworkPolicyPort<'a>>,
+    /// `from` or `to`.
+    peers_field: &'static str,
+    peers: List<'a, NetworkPolicyPeer<'a>>,
+}
+
+/// Returns the rules of a policy, those of ingress first.
+fn rules(spec: NetworkPolicySpec<'_>) -> impl Iterator<Item = Rule<'_>> {
+    let ingress = spec.ingress().iter().enumerate().map(|(at, rule)| Rule {
+        path: format!("spec.ingress[{at}]"),
+        ports: rule.ports(),
+        peers_field: NetworkPolicyIngressRule::FROM.name,
+        peers: rule.from(),
+    });
+    let egress = spec.egress().iter().enumerate().map(|(at, rule)| Rule {
+        path: format!("spec.egress[{at}]"),
+        ports: rule.ports(),
+        peers_field: NetworkPolicyEgressRule::TO.name,
+        peers: rule.to(),
+    });
+    ingress.chain(egress)
+}
+
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    causes.selector("spec.podSelector", &spec["podSelector"]);
-    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
-        for (at, rule) in spec[direction].indexed() {
-            for (number, one) in rule["ports"].indexed() {
-                port(&format!("spec.{direction}[{at}].ports[{number}]"), one, causes);
-            }
-            for (number, one) in rule[peers].indexed() {
-                peer(&format!("spec.{direction}[{at}].{peers}[{number}]"), one, causes);
-            }
+    let spec = object.get(NetworkPolicy::SPEC);
+    causes.selector("spec.podSelector", spec.pod_selector().json());
+
+    for rule in rules(spec) {
+        for (number, one) in rule.ports.iter().enumerate() {
+            port(&format!("{}.ports[{number}]", rule.path), one, causes);
+        }
+        for (number, one) in rule.peers.iter().enumerate() {
+            peer(&format!("{}.{}[{number}]", rule.path, rule.peers_field), one, causes);
         }
     }
 }
 
-fn port(path: &str, port: &Value, causes: &mut Causes) {
-    let number = port["port"].as_i64();
+fn port(path: &str, port: NetworkPolicyPort<'_>, causes: &mut Causes) {
+    let number = match port.port() {
+        Some(IntOrString::Int(number)) => Some(number),
+        _ => None,
+    };
     if let Some(number) = number {
         causes.port_number(format!("{path}.port"), number);
     }
-    match (port["endPort"].as_i64(), number) {
+
+    match (port.end_port(), number) {
         (None, _) => {}
         (Some(_), None) => causes.add(
             format!("{path}.endPort"),
@@ -53,16 +90,20 @@ fn port(path: &str, port: &Value, causes: &mut Causes) {
     }
 }
 
-fn peer(path: &str, peer: &Value, causes: &mut Causes) {
+fn peer(path: &str, peer: NetworkPolicyPeer<'_>, causes: &mut Causes) {
     let mut selects = false;
-    for name in ["podSelector", "namespaceSelector"] {
-        if !peer[name].is_null() {
+    for (name, selector) in [
+        ("podSelector", peer.pod_selector()),
+        ("namespaceSelector", peer.namespace_selector()),
+    ] {
+        if selector.is_set() {
             selects = true;
-            causes.selector(format_args!("{path}.{name}"), &peer[name]);
+            causes.selector(format_args!("{path}.{name}"), selector.json());
         }
     }
-    let block = &peer["ipBlock"];
-    if block.is_null() != selects {
+
+    let block = peer.ip_block();
+    if block.is_set() == selects {
         let message = if selects {
             "is either an ipBlock or selectors, not both"
         } else {
@@ -70,10 +111,13 @@ fn peer(path: &str, peer: &Value, causes: &mut Causes) {
         };
         causes.add(path, message);
     }
-    if block.is_null() {
-        return;
+    if block.is_set() {
+        ip_block(path, block, causes);
     }
-    let cidr = block["cidr"].text();
+}
+
+fn ip_block(path: &str, block: IPBlock<'_>, causes: &mut Causes) {
+    let cidr = block.cidr();
     if ranges::any(cidr).is_none() {
         causes.add(
             format!("{path}.ipBlock.cidr"),
@@ -81,8 +125,8 @@ fn peer(path: &str, peer: &Value, causes: &mut Causes) {
         );
         return;
     }
-    for (at, except) in block["except"].indexed() {
-        let except = except.text();
+
+    for (at, except) in block.except().iter().enumerate() {
         let message = match ranges::covers(cidr, except) {
             None => format!("\"{except}\" is not a range of addresses: expected one such as 192.0.2.0/24"),
             Some(false) => format!("{except} is not within {cidr}"),
@@ -95,40 +139,40 @@ fn peer(path: &str, peer: &Value, causes: &mut Causes) {
 
 /// Adds warnings about accepted policies that may not do what was intended.
 fn warn(policy: &Document, warnings: &mut Vec<String>) {
-    for direction in ["ingress", "egress"] {
-        for (at, rule) in policy["spec"][direction].indexed() {
-            for (number, port) in rule["ports"].indexed() {
-                if let Some(name) = port["port"].as_str().filter(|name| !is_port_name(name)) {
-                    warnings.push(format!(
-                        "spec.{direction}[{at}].ports[{number}].port: \"{name}\" is not the name of a port, and allows nothing: \
-                         write a number without quotes"
-                    ));
-                }
+    let spec = policy.get(NetworkPolicy::SPEC);
+    for rule in rules(spec) {
+        for (number, port) in rule.ports.iter().enumerate() {
+            if let Some(IntOrString::String(name)) = port.port()
+                && !is_port_name(name)
+            {
+                warnings.push(format!(
+                    "{}.ports[{number}].port: \"{name}\" is not the name of a port, and allows nothing: write a number without \
+                     quotes",
+                    rule.path
+                ));
             }
         }
     }
-    let mut check_host_bits =
-        |field: String, text: &Value| warnings.extend(address_ranges::warning(field, text.text()));
-    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
-        for (at, rule) in policy["spec"][direction].indexed() {
-            for (number, peer) in rule[peers].indexed() {
-                let path = format!("spec.{direction}[{at}].{peers}[{number}].ipBlock");
-                check_host_bits(format!("{path}.cidr"), &peer["ipBlock"]["cidr"]);
-                for (which, except) in peer["ipBlock"]["except"].indexed() {
-                    check_host_bits(format!("{path}.except[{which}]"), except);
-                }
+
+    let mut check_host_bits = |field: String, range: &str| warnings.extend(address_ranges::warning(field, range));
+    for rule in rules(spec) {
+        for (number, peer) in rule.peers.iter().enumerate() {
+            let path = format!("{}.{}[{number}].ipBlock", rule.path, rule.peers_field);
+            check_host_bits(format!("{path}.cidr"), peer.ip_block().cidr());
+            for (which, except) in peer.ip_block().except().iter().enumerate() {
+                check_host_bits(format!("{path}.except[{which}]"), except);
             }
         }
     }
 }
 
 fn policy_types(spec: &mut Map<String, Value>) -> Defaults {
-    let types = if spec.contains_key("egress") {
+    let types = if spec.contains_key(NetworkPolicySpec::EGRESS.name) {
         json!(["Ingress", "Egress"])
     } else {
         json!(["Ingress"])
     };
-    vec![("policyTypes", types)]
+    vec![(NetworkPolicySpec::POLICY_TYPES.name, types)]
 }
 
 #[cfg(test)]

@@ -1,9 +1,13 @@
 //! Nodes. If the pod ranges of two overlap, a packet has two destinations.
 use crate::{Causes, Document, FieldValue, Request, Strategy};
-use sampan_api::{ApiError, dual_stack, time::Timestamp};
+use sampan_api::{
+    ApiError, dual_stack,
+    time::Timestamp,
+    views::{Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint},
+};
 use sampan_printers::{
     columns::{AGE, NAME, or_else, or_none, standard, wide},
-    json::{condition, plain},
+    json::condition,
 };
 use sampan_state::ranges;
 use serde_json::Value;
@@ -11,34 +15,30 @@ use serde_json::Value;
 pub(crate) const NODE: Strategy = Strategy {
     kinds: &["Node"],
     is_registered_by_agent: true,
-    validate: |node, causes| validate_ranges(&node["spec"], causes),
+    validate: |node, causes| validate_ranges(node.get(Node::SPEC), causes),
     validate_client: check_identity,
     admit,
     columns: &[
         NAME,
-        standard("STATUS", |o, _| node_status(o)),
+        standard("STATUS", |o, _| node_status(Node::new(o))),
         standard("ROLES", |o, _| roles(o)),
         AGE,
-        standard("VERSION", |o, _| {
-            or_none(o["status"]["nodeInfo"]["kubeletVersion"].text())
-        }),
-        wide("INTERNAL-IP", |o, _| address(o, "InternalIP")),
-        wide("EXTERNAL-IP", |o, _| address(o, "ExternalIP")),
-        wide("OS-IMAGE", |o, _| or_unknown(o["status"]["nodeInfo"]["osImage"].text())),
-        wide("KERNEL-VERSION", |o, _| {
-            or_unknown(o["status"]["nodeInfo"]["kernelVersion"].text())
-        }),
+        standard("VERSION", |o, _| or_none(system(o).kubelet_version())),
+        wide("INTERNAL-IP", |o, _| address(Node::new(o), "InternalIP")),
+        wide("EXTERNAL-IP", |o, _| address(Node::new(o), "ExternalIP")),
+        wide("OS-IMAGE", |o, _| or_unknown(system(o).os_image())),
+        wide("KERNEL-VERSION", |o, _| or_unknown(system(o).kernel_version())),
         wide("CONTAINER-RUNTIME", |o, _| {
-            or_unknown(o["status"]["nodeInfo"]["containerRuntimeVersion"].text())
+            or_unknown(system(o).container_runtime_version())
         }),
     ],
     ..Strategy::DEFAULT
 };
 
 /// Checks the ranges of a node's pods.
-fn validate_ranges(spec: &Value, causes: &mut Causes) {
-    let range = spec["podCIDR"].text();
-    let mut all: Vec<&str> = spec["podCIDRs"].strings().collect();
+fn validate_ranges(spec: NodeSpec<'_>, causes: &mut Causes) {
+    let range = spec.pod_cidr();
+    let mut all: Vec<&str> = spec.pod_cidrs().json().strings().collect();
     match all.first() {
         Some(first) if *first != range => {
             return causes.add("spec.podCIDRs[0]", format!("must be podCIDR, which is \"{range}\""));
@@ -46,6 +46,7 @@ fn validate_ranges(spec: &Value, causes: &mut Causes) {
         None if !range.is_empty() => all.push(range),
         _ => {}
     }
+
     if !all.is_empty()
         && let Err(error) = dual_stack::of_node(&all.join(","))
     {
@@ -63,14 +64,18 @@ fn admit(request: &Request<'_>, node: &mut Document) -> Result<(), ApiError> {
     if let Some(stored) = stored {
         offer_extended_resources(node, stored);
     }
-    let text = dual_stack::text_of_node(&node["spec"]);
-    if text.is_empty() || stored.is_some_and(|stored| dual_stack::text_of_node(&stored["spec"]) == text) {
+
+    let ranges_of = |node: &Document| dual_stack::text_of_node(node.get(Node::SPEC).json());
+    let text = ranges_of(node);
+    if text.is_empty() || stored.is_some_and(|stored| ranges_of(stored) == text) {
         return Ok(());
     }
+
     let range = dual_stack::of_node(&text).map_err(|error| node.invalid("spec.podCIDR", error))?;
     ranges::of(state)
         .admits(range)
         .map_err(|error| node.invalid("spec.podCIDR", error))?;
+
     let mut others = state.pod_ranges().filter(|(name, _)| *name != node.metadata.name);
     match others.find_map(|(name, other)| Some((range.clash(other)?, name))) {
         None => Ok(()),
@@ -86,13 +91,17 @@ fn admit(request: &Request<'_>, node: &mut Document) -> Result<(), ApiError> {
 /// Copies changes of extended resources from `capacity`, where administrators advertise them, to `allocatable`, which the
 /// scheduler reads. In Kubernetes the kubelet does this.
 fn offer_extended_resources(node: &mut Document, stored: &Document) {
-    let [was, is] = [stored, &*node].map(|node| node["status"]["capacity"].as_object().cloned().unwrap_or_default());
+    let capacities = [stored, &*node].map(|node| node.get(Node::STATUS).capacity().json());
+    let [was, is] = capacities.map(|capacity| capacity.as_object().cloned().unwrap_or_default());
     let names = was.keys().chain(is.keys());
     let mut changed = names
         .filter(|name| name.contains('/') && was.get(*name) != is.get(*name))
         .peekable();
+
     node.update("status", |status| {
-        let allocatable = status.get_mut("allocatable").and_then(Value::as_object_mut);
+        let allocatable = status
+            .get_mut(NodeStatus::ALLOCATABLE.name)
+            .and_then(Value::as_object_mut);
         let Some(allocatable) = allocatable.filter(|_| changed.peek().is_some()) else {
             return false;
         };
@@ -109,36 +118,41 @@ fn offer_extended_resources(node: &mut Document, stored: &Document) {
 /// Sets `timeAdded` of taints with the effect `NoExecute`, from which the `tolerationSeconds` of pods count. A taint that the
 /// node has already keeps its time.
 fn date_taints(node: &mut Document, stored: Option<&Document>, now: Timestamp) {
-    let mut taints = node["spec"]["taints"].items().to_vec();
+    let taints = node.get(Node::SPEC).taints();
     if !taints.iter().any(lacks_time) {
         return;
     }
-    let (before, now) = (stored.map(|stored| stored["spec"]["taints"].items()), now.to_string());
-    for taint in taints.iter_mut().filter(|taint| lacks_time(taint)) {
-        let is_same = |known: &&Value| {
-            ["key", "value", "effect"]
-                .iter()
-                .all(|field| known[field] == taint[field])
-        };
+
+    let before = stored.map(|stored| stored.get(Node::SPEC).taints());
+    let now = now.to_string();
+    let mut taints = taints.as_slice().to_vec();
+    for taint in taints.iter_mut().filter(|taint| lacks_time(Taint::new(taint))) {
+        let fields = [Taint::KEY, Taint::VALUE, Taint::EFFECT];
+        let is_same = |known: &Taint<'_>| fields.iter().all(|field| known.json()[*field] == taint[*field]);
         let known = before.into_iter().flatten().find(is_same);
-        let since = known.and_then(|known| known["timeAdded"].as_str());
-        taint["timeAdded"] = since.unwrap_or(&now).into();
+        let since = known.and_then(Taint::time_added);
+        taint[Taint::TIME_ADDED] = since.unwrap_or(&now).into();
     }
-    node.set_in_spec("taints", taints.into());
+
+    node.set_in_spec(NodeSpec::TAINTS.name, taints.into());
 }
 
-fn lacks_time(taint: &Value) -> bool {
-    taint["effect"] == "NoExecute" && taint["timeAdded"].is_null()
+fn lacks_time(taint: Taint<'_>) -> bool {
+    taint.effect() == Taint::EFFECT_NO_EXECUTE && !taint.has(Taint::TIME_ADDED)
 }
 
-fn node_status(node: &Value) -> String {
-    let ready = match condition(node, "Ready")["status"].as_str() {
+fn system(node: &Value) -> NodeSystemInfo<'_> {
+    Node::new(node).status().node_info()
+}
+
+fn node_status(node: Node<'_>) -> String {
+    let ready = match condition(node.json(), "Ready")[NodeCondition::STATUS].as_str() {
         Some("True") => "Ready",
         Some(_) => "NotReady",
         None => "Unknown",
     };
-    let cordoned = node["spec"]["unschedulable"] == true;
-    if cordoned {
+
+    if node.spec().unschedulable() {
         format!("{ready},SchedulingDisabled")
     } else {
         ready.to_owned()
@@ -147,21 +161,18 @@ fn node_status(node: &Value) -> String {
 
 /// Returns the roles from the node's labels: `control-plane,worker`.
 pub fn roles(node: &Value) -> String {
-    let labels = node["metadata"]["labels"]
-        .entries()
-        .filter_map(|(key, value)| match key.as_str() {
-            "kubernetes.io/role" => Some(plain(value)),
-            _ => key.strip_prefix("node-role.kubernetes.io/").map(str::to_owned),
-        });
-    or_none(&labels.filter(|role| !role.is_empty()).collect::<Vec<_>>().join(","))
+    let labels = Node::new(node).metadata().labels().iter();
+    let roles = labels.filter_map(|(key, value)| match key {
+        "kubernetes.io/role" => Some(value),
+        _ => key.strip_prefix("node-role.kubernetes.io/"),
+    });
+    or_none(&roles.filter(|role| !role.is_empty()).collect::<Vec<_>>().join(","))
 }
 
-fn address(node: &Value, which: &str) -> String {
-    let found = node["status"]["addresses"]
-        .items()
-        .iter()
-        .find(|address| address["type"] == which);
-    or_none(found.map(|address| address["address"].text()).unwrap_or_default())
+fn address(node: Node<'_>, which: &str) -> String {
+    let mut addresses = node.status().addresses().iter();
+    let found = addresses.find(|address| address.type_() == which);
+    or_none(found.map(NodeAddress::address).unwrap_or_default())
 }
 
 fn or_unknown(text: &str) -> String {
@@ -170,10 +181,18 @@ fn or_unknown(text: &str) -> String {
 
 fn check_identity(stored: Option<&Document>, next: &Document, causes: &mut Causes) {
     let Some(stored) = stored else { return };
-    for path in ["spec.externalID", "spec.podCIDR", "spec.providerID"] {
-        let may_be_set = stored.at(path).text().is_empty() && path != "spec.externalID";
-        if !may_be_set && stored.at(path).text() != next.at(path).text() {
-            causes.immutable(path, "");
+    let [had, has] = [stored, next].map(|node| node.get(Node::SPEC));
+    if had.external_id() != has.external_id() {
+        causes.immutable("spec.externalID", "");
+    }
+
+    // These can be set once.
+    for (field, old, new) in [
+        ("spec.podCIDR", had.pod_cidr(), has.pod_cidr()),
+        ("spec.providerID", had.provider_id(), has.provider_id()),
+    ] {
+        if !old.is_empty() && old != new {
+            causes.immutable(field, "");
         }
     }
 }

@@ -3,7 +3,13 @@
 pub(crate) mod tests;
 
 use crate::{Causes, Document, FieldValue, Request, Strategy, pod::volumes::export, volume};
-use sampan_api::{ApiError, Selection, plugin, storage};
+use sampan_api::{
+    ApiError, Selection, plugin, storage,
+    views::{
+        CSIPersistentVolumeSource, List, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
+        PersistentVolumeSpec, PluginSpec, SecretReference, VolumeModification,
+    },
+};
 use sampan_printers::columns::{AGE, NAME, standard};
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -12,18 +18,18 @@ const OPERATORS: [&str; 6] = ["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt
 
 /// The fields of the source `csi` that name a Secret.
 const SECRETS: [&str; 5] = [
-    "controllerExpandSecretRef",
-    "controllerPublishSecretRef",
-    "nodeExpandSecretRef",
-    "nodePublishSecretRef",
-    "nodeStageSecretRef",
+    CSIPersistentVolumeSource::CONTROLLER_EXPAND_SECRET_REF.name,
+    CSIPersistentVolumeSource::CONTROLLER_PUBLISH_SECRET_REF.name,
+    CSIPersistentVolumeSource::NODE_EXPAND_SECRET_REF.name,
+    CSIPersistentVolumeSource::NODE_PUBLISH_SECRET_REF.name,
+    CSIPersistentVolumeSource::NODE_STAGE_SECRET_REF.name,
 ];
 
 pub(crate) const VOLUME: Strategy = Strategy {
     kinds: &["PersistentVolume"],
     validate,
     validate_client: |_, volume, causes| {
-        let has_others = volume["spec"]["capacity"].entries().count() > 1;
+        let has_others = volume.get(PersistentVolume::SPEC).capacity().len() > 1;
         causes.add_if(has_others, "spec.capacity", "can have only storage");
     },
     prepare_creation,
@@ -31,16 +37,22 @@ pub(crate) const VOLUME: Strategy = Strategy {
     admit,
     columns: &[
         NAME,
-        standard("CAPACITY", |o, _| o["spec"]["capacity"]["storage"].text().to_owned()),
-        standard("ACCESS MODES", |o, _| volume::access_modes(&o["spec"])),
+        standard("CAPACITY", |o, _| {
+            volume::size_of(PersistentVolume::new(o).spec().capacity())
+                .text()
+                .to_owned()
+        }),
+        standard("ACCESS MODES", |o, _| volume::access_modes(&o[PersistentVolume::SPEC])),
         standard("RECLAIM POLICY", |o, _| {
-            o["spec"]["persistentVolumeReclaimPolicy"].text().to_owned()
+            o[PersistentVolume::SPEC][PersistentVolumeSpec::PERSISTENT_VOLUME_RECLAIM_POLICY]
+                .text()
+                .to_owned()
         }),
         volume::STATUS,
         standard("CLAIM", |o, _| claim_of(o)),
         volume::CLASS,
         volume::ATTRIBUTES,
-        standard("REASON", |o, _| o["status"]["reason"].text().to_owned()),
+        standard("REASON", |o, _| PersistentVolume::new(o).status().reason().to_owned()),
         AGE,
         volume::MODE,
         volume::NODE,
@@ -49,54 +61,63 @@ pub(crate) const VOLUME: Strategy = Strategy {
 };
 
 fn validate(volume: &Document, causes: &mut Causes) {
-    let spec = &volume["spec"];
-    volume::modes("spec", spec, causes);
-    volume::size("spec.capacity", &spec["capacity"], causes);
-    export("spec", &spec["nfs"], causes);
-    for source in ["hostPath", "local"]
-        .into_iter()
-        .filter(|source| !spec[source].is_null())
-    {
-        let path = spec[source]["path"].text();
-        if !path.starts_with('/') || path.split('/').any(|part| part == "..") {
-            causes.add(format!("spec.{source}.path"), "must be absolute and without \"..\"");
-        }
-        if !spec["mountOptions"][0].is_null() {
-            let message = "a directory keeps the options of its file system: set them on the node";
-            causes.add("spec.mountOptions", message);
-        }
+    let spec = volume.get(PersistentVolume::SPEC);
+    volume::modes("spec", spec.json(), causes);
+    volume::size("spec.capacity", spec.capacity().json(), causes);
+
+    export("spec", spec.nfs().json(), causes);
+    if spec.host_path().is_set() {
+        directory("spec.hostPath.path", spec.host_path().path(), spec, causes);
     }
-    if !spec["local"].is_null() || !spec["nodeAffinity"].is_null() {
-        node_affinity(&spec["nodeAffinity"]["required"]["nodeSelectorTerms"], causes);
+    if spec.local().is_set() {
+        directory("spec.local.path", spec.local().path(), spec, causes);
     }
+    if spec.local().is_set() || spec.node_affinity().is_set() {
+        node_affinity(spec.node_affinity().required().node_selector_terms(), causes);
+    }
+
     let has_driver = storage::has_driver(&volume.to_object());
-    if spec["volumeMode"] == "Block" && (has_driver || (spec["csi"].is_null() && spec["local"].is_null())) {
+    let can_be_block = !has_driver && (spec.csi().is_set() || spec.local().is_set());
+    if spec.volume_mode() == PersistentVolumeSpec::VOLUME_MODE_BLOCK && !can_be_block {
         causes.add(
             "spec.volumeMode",
             "only a local volume or that of a CSI driver can be a block device",
         );
     }
+
     if has_driver {
-        of_plugin(volume, causes);
-    } else if !spec["csi"].is_null() {
-        of_csi_driver(&spec["csi"], causes);
+        of_plugin(spec.csi(), &volume.metadata.name, causes);
+    } else if spec.csi().is_set() {
+        of_csi_driver(spec.csi(), causes);
     }
 }
 
-fn of_plugin(volume: &Document, causes: &mut Causes) {
-    let csi = &volume["spec"]["csi"];
-    causes.name("spec.csi.driver", csi["driver"].text());
+/// Checks a volume that is a directory of a node.
+fn directory(field: &str, path: &str, spec: PersistentVolumeSpec<'_>, causes: &mut Causes) {
+    if !path.starts_with('/') || path.split('/').any(|part| part == "..") {
+        causes.add(field, "must be absolute and without \"..\"");
+    }
+    if !spec.mount_options().json()[0].is_null() {
+        let message = "a directory keeps the options of its file system: set them on the node";
+        causes.add("spec.mountOptions", message);
+    }
+}
+
+fn of_plugin(csi: CSIPersistentVolumeSource<'_>, name: &str, causes: &mut Causes) {
+    causes.name("spec.csi.driver", csi.driver());
+
     // The handle names the data, so this rule keeps two volumes from sharing it.
-    if csi["volumeHandle"] != volume.metadata.name {
+    if csi.json()[CSIPersistentVolumeSource::VOLUME_HANDLE] != name {
         causes.add("spec.csi.volumeHandle", "must be the volume's name");
     }
-    if !csi["fsType"].text().is_empty() {
+    if !csi.fs_type().is_empty() {
         causes.add(
             "spec.csi.fsType",
             "a storage plugin chooses it: set fsType in volumeAttributes",
         );
     }
-    for field in SECRETS.into_iter().filter(|field| !csi[field].is_null()) {
+
+    for (field, _) in secrets(csi) {
         causes.add(
             format!("spec.csi.{field}"),
             "storage plugins get no Secrets: leave it out",
@@ -104,30 +125,49 @@ fn of_plugin(volume: &Document, causes: &mut Causes) {
     }
 }
 
-fn of_csi_driver(csi: &Value, causes: &mut Causes) {
-    causes.driver_name("spec.csi.driver", &csi["driver"]);
-    for field in SECRETS.into_iter().filter(|field| !csi[field].is_null()) {
-        for part in ["namespace", "name"] {
-            causes.name(format_args!("spec.csi.{field}.{part}"), csi[field][part].text());
-        }
+fn of_csi_driver(csi: CSIPersistentVolumeSource<'_>, causes: &mut Causes) {
+    causes.driver_name("spec.csi.driver", &csi.json()[CSIPersistentVolumeSource::DRIVER]);
+    for (field, secret) in secrets(csi) {
+        causes.name(format_args!("spec.csi.{field}.namespace"), secret.namespace());
+        causes.name(format_args!("spec.csi.{field}.name"), secret.name());
     }
 }
 
-fn node_affinity(terms: &Value, causes: &mut Causes) {
+/// Returns the Secrets that a source names, each with its field.
+fn secrets(csi: CSIPersistentVolumeSource<'_>) -> impl Iterator<Item = (&'static str, SecretReference<'_>)> {
+    let all = SECRETS.map(|field| (field, SecretReference::new(&csi.json()[field])));
+    all.into_iter().filter(|(_, secret)| secret.is_set())
+}
+
+fn node_affinity(terms: List<'_, NodeSelectorTerm<'_>>, causes: &mut Causes) {
     const AT: &str = "spec.nodeAffinity.required.nodeSelectorTerms";
-    if terms[0].is_null() {
+    if terms.json()[0].is_null() {
         causes.add(AT, "required: the nodes that have the volume");
     }
-    for (number, term) in terms.indexed() {
-        if term["matchExpressions"][0].is_null() && term["matchFields"][0].is_null() {
+
+    for (number, term) in terms.iter().enumerate() {
+        let lists = [
+            ("matchExpressions", term.match_expressions()),
+            ("matchFields", term.match_fields()),
+        ];
+        if lists.iter().all(|(_, rules)| rules.json()[0].is_null()) {
             causes.add(format!("{AT}[{number}]"), "required: matchExpressions or matchFields");
         }
-        for field in ["matchExpressions", "matchFields"] {
-            for (index, rule) in term[field].indexed() {
+
+        for (field, rules) in lists {
+            for (index, rule) in rules.json().indexed() {
                 let at = format!("{AT}[{number}].{field}[{index}]");
-                causes.required_one_of(format_args!("{at}.operator"), &rule["operator"], &OPERATORS);
+                causes.required_one_of(
+                    format_args!("{at}.operator"),
+                    &rule[NodeSelectorRequirement::OPERATOR],
+                    &OPERATORS,
+                );
                 if field == "matchFields" {
-                    causes.required_one_of(format_args!("{at}.key"), &rule["key"], &["metadata.name"]);
+                    causes.required_one_of(
+                        format_args!("{at}.key"),
+                        &rule[NodeSelectorRequirement::KEY],
+                        &["metadata.name"],
+                    );
                 }
             }
         }
@@ -146,23 +186,33 @@ fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     let Some(stored) = request.stored else {
         return check_node_label(next, request.state);
     };
-    let fixed: &[&str] = if is_agreed(stored, next) {
-        &["spec.hostPath", "spec.local", "spec.nfs"]
-    } else if stored["spec"]["csi"].is_object() && !stored.metadata.labels.contains_key(storage::NODE_LABEL) {
-        // The resizer of a CSI driver sets the VolumeAttributesClass.
-        &["spec.csi"]
-    } else {
-        &[
-            "spec.csi",
-            "spec.hostPath",
-            "spec.local",
-            "spec.nfs",
-            volume::ATTRIBUTES_CLASS,
-        ]
-    };
-    let mut causes = volume::changes(stored, next, fixed, &["spec.nodeAffinity", "spec.volumeMode"]);
+
+    let once = [
+        PersistentVolumeSpec::NODE_AFFINITY.name,
+        PersistentVolumeSpec::VOLUME_MODE.name,
+    ];
+    let mut causes = volume::changes(stored, next, fixed_fields(stored, next), &once);
     volume::keep_node(stored, next, &mut causes);
     volume::conclude(stored, next, request.state, causes)
+}
+
+/// Returns the fields of the spec that this update may not change.
+fn fixed_fields(stored: &Document, next: &Document) -> &'static [&'static str] {
+    const CSI: &str = PersistentVolumeSpec::CSI.name;
+    const HOST_PATH: &str = PersistentVolumeSpec::HOST_PATH.name;
+    const LOCAL: &str = PersistentVolumeSpec::LOCAL.name;
+    const NFS: &str = PersistentVolumeSpec::NFS.name;
+    const ATTRIBUTES_CLASS: &str = PersistentVolumeSpec::VOLUME_ATTRIBUTES_CLASS_NAME.name;
+
+    let csi = stored.get(PersistentVolume::SPEC).csi();
+    if is_agreed(stored, next) {
+        &[HOST_PATH, LOCAL, NFS]
+    } else if csi.json().is_object() && !stored.metadata.labels.contains_key(storage::NODE_LABEL) {
+        // The resizer of a CSI driver sets the VolumeAttributesClass.
+        &[CSI]
+    } else {
+        &[CSI, HOST_PATH, LOCAL, NFS, ATTRIBUTES_CLASS]
+    }
 }
 
 /// Checks that the volume of a storage plugin names its node.
@@ -170,12 +220,14 @@ fn check_node_label(volume: &Document, state: &Snapshot) -> Result<(), ApiError>
     if volume.metadata.labels.contains_key(storage::NODE_LABEL) {
         return Ok(());
     }
-    let driver = &volume["spec"]["csi"]["driver"];
-    let is_driver = |spec: Value| spec["world"] == "storage" && spec["slot"] == *driver;
+
+    let driver = &volume.get(PersistentVolume::SPEC).csi().json()[CSIPersistentVolumeSource::DRIVER];
+    let is_driver = |spec: Value| PluginSpec::new(&spec).world() == "storage" && spec[PluginSpec::SLOT] == *driver;
     let plugins = Selection::of(plugin::RESOURCE);
     if !state.list(&plugins).any(|(_, one)| is_driver(one.field_value("spec"))) {
         return Ok(());
     }
+
     let message = format!("required: {}, with the node that has the data", storage::NODE_LABEL);
     Err(volume.invalid("metadata.labels", message))
 }
@@ -184,17 +236,25 @@ fn check_node_label(volume: &Document, state: &Snapshot) -> Result<(), ApiError>
 fn is_agreed(before: &Document, after: &Document) -> bool {
     let target = before.metadata.annotations.get(storage::MODIFY_TO).map(String::as_str);
     let target: Value = serde_json::from_str(target.unwrap_or_default()).unwrap_or_default();
-    let (report, mut csi) = (&before["status"]["modification"], before["spec"]["csi"].clone());
-    if !target["class"].is_string() || report["class"] != target["class"] || !report["error"].is_null() {
+    let Some(class) = target["class"].as_str() else {
+        return false;
+    };
+
+    let report = before.get(PersistentVolume::STATUS).modification();
+    if report.json()[VolumeModification::CLASS] != class || report.has(VolumeModification::ERROR) {
         return false;
     }
-    csi["volumeAttributes"] = target["parameters"].clone();
-    after["spec"]["csi"] == csi && after["spec"]["volumeAttributesClassName"] == target["class"]
+
+    let mut csi = before.get(PersistentVolume::SPEC).csi().json().clone();
+    csi[CSIPersistentVolumeSource::VOLUME_ATTRIBUTES] = target["parameters"].clone();
+    let spec = after.get(PersistentVolume::SPEC);
+    *spec.csi().json() == csi && spec.volume_attributes_class_name() == Some(class)
 }
 
 pub fn claim_of(volume: &Value) -> String {
-    match &volume["spec"]["claimRef"] {
-        Value::Null => String::new(),
-        claim => format!("{}/{}", claim["namespace"].text(), claim["name"].text()),
+    let claim = PersistentVolume::new(volume).spec().claim_ref();
+    if !claim.is_set() {
+        return String::new();
     }
+    format!("{}/{}", claim.namespace(), claim.name())
 }

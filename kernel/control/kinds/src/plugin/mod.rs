@@ -3,10 +3,11 @@ use crate::{Causes, Document, FieldValue, Request, Strategy};
 use sampan_api::{
     ApiError, Cause, is_name,
     plugin::{self, Mode, PluginSpec, PullSecret, World, access},
+    views::{self, Plugin, PluginCondition},
 };
 use sampan_printers::columns::{AGE, NAME, or_else, or_none, short_digest, standard, wide};
 use sampan_state::{Snapshot, features};
-use serde_json::{Value, json};
+use serde_json::json;
 
 const MAX_PULL_SECRETS: usize = 16;
 
@@ -17,50 +18,55 @@ pub(crate) const PLUGIN: Strategy = Strategy {
     lacks_effect: rollback_warning,
     columns: &[
         NAME,
-        standard("WORLD", |o, _| o["spec"]["world"].text().to_owned()),
-        standard("SLOT", |o, _| o["spec"]["slot"].text().to_owned()),
-        standard("MODE", |o, _| shown_mode(&o["spec"]).to_owned()),
-        standard("PHASE", |o, _| or_else(o["status"]["phase"].text(), "Pending")),
-        standard("DIGEST", |o, _| short_digest(o["spec"]["digest"].text())),
-        AGE,
-        wide("VERSION", |o, _| or_none(o["status"]["version"].text())),
-        wide("SIZE", |o, _| {
-            sampan_printers::size(o["status"]["size"].as_u64().unwrap_or(0))
+        standard("WORLD", |o, _| {
+            o[Plugin::SPEC][views::PluginSpec::WORLD].text().to_owned()
         }),
-        wide("SUMMARY", |o, _| or_none(o["status"]["summary"].text())),
+        standard("SLOT", |o, _| Plugin::new(o).spec().slot().to_owned()),
+        standard("MODE", |o, _| shown_mode(Plugin::new(o).spec()).to_owned()),
+        standard("PHASE", |o, _| or_else(Plugin::new(o).status().phase(), "Pending")),
+        standard("DIGEST", |o, _| short_digest(Plugin::new(o).spec().digest())),
+        AGE,
+        wide("VERSION", |o, _| or_none(Plugin::new(o).status().version())),
+        wide("SIZE", |o, _| {
+            let size = Plugin::new(o).status().size().unwrap_or(0);
+            sampan_printers::size(size.try_into().unwrap_or(0))
+        }),
+        wide("SUMMARY", |o, _| or_none(Plugin::new(o).status().summary())),
     ],
     ..Strategy::DEFAULT
 };
 
-fn shown_mode(spec: &Value) -> &str {
-    if spec["rolledBack"] == true {
+fn shown_mode(spec: views::PluginSpec<'_>) -> &str {
+    if spec.rolled_back() == Some(true) {
         plugin::ROLLED_BACK
     } else {
-        spec["mode"].text()
+        spec.json()[views::PluginSpec::MODE].text()
     }
 }
 
 fn default_slot(plugin: &mut Document) {
-    let spec = &plugin["spec"];
-    if spec["slot"].text().is_empty() && spec.is_object() {
-        let known = World::named(spec["world"].text());
+    let spec = plugin.get(Plugin::SPEC);
+    if spec.slot().is_empty() && spec.json().is_object() {
+        let known = World::named(spec.world());
         let slot = known.unwrap_or_default().slot_of(&plugin.metadata.name).into();
-        plugin.set_in_spec("slot", slot);
+        plugin.set_in_spec(views::PluginSpec::SLOT.name, slot);
     }
 }
 
 /// Returns the reason of the condition `RolledBack`, if a plugin has it.
 fn rollback_reason(plugin: &Document) -> Option<&str> {
-    let mut conditions = plugin["status"]["conditions"].as_array()?.iter();
-    let condition = conditions.find(|condition| condition["type"] == plugin::ROLLED_BACK)?;
-    condition["reason"].as_str()
+    let mut conditions = plugin.get(Plugin::STATUS).conditions().iter();
+    let condition = conditions.find(|condition| condition.type_() == plugin::ROLLED_BACK)?;
+    condition.json()[PluginCondition::REASON].as_str()
 }
 
 fn rollback_warning(plugin: &Document) -> Option<String> {
     let name = &plugin.metadata.name;
     let warning = format!("the plugin {name} was rolled back: change it, or use `sampan plugin activate {name}`");
-    let stays_on_standby = plugin["spec"]["mode"] == "Standby" && rollback_reason(plugin).is_some();
-    (plugin["spec"]["rolledBack"] == true || stays_on_standby).then_some(warning)
+
+    let spec = plugin.get(Plugin::SPEC);
+    let stays_on_standby = spec.json()[views::PluginSpec::MODE] == "Standby" && rollback_reason(plugin).is_some();
+    (spec.rolled_back() == Some(true) || stays_on_standby).then_some(warning)
 }
 
 /// Sets the fields that the cluster owns: the digest of an image, and the effect of a rollback, which lasts while the manifest
@@ -72,12 +78,14 @@ fn keep_cluster_fields(stored: Option<&Document>, object: &mut Document) -> Resu
     let mut spec: PluginSpec = object.to_object().field("spec")?;
     let before = stored.and_then(|stored| stored.to_object().field::<PluginSpec>("spec").ok());
     let before = before.unwrap_or_default();
+
     if !spec.image.is_empty() {
         if !spec.digest.is_empty() && spec.digest != before.digest {
             let message = "the cluster sets it from spec.image: leave it out, and pin the image with NAME@sha256:…";
             let title = format!("Plugin \"{}\" is invalid", object.metadata.name);
             return Err(ApiError::invalid(title, vec![Cause::new("spec.digest", message)]));
         }
+
         // Only a pull checks the world of a component that is not in the state yet.
         let is_pulled = (&before.image, before.world) == (&spec.image, spec.world);
         spec.digest = if is_pulled {
@@ -85,17 +93,25 @@ fn keep_cluster_fields(stored: Option<&Document>, object: &mut Document) -> Resu
         } else {
             String::new()
         };
-        object.set_in_spec("digest", json!((!spec.digest.is_empty()).then_some(&spec.digest)));
+        object.set_in_spec(
+            views::PluginSpec::DIGEST.name,
+            json!((!spec.digest.is_empty()).then_some(&spec.digest)),
+        );
     }
+
     let is_same = before.is_same_version(&spec);
     spec.rolled_back = before.rolled_back && is_same && before.mode == spec.mode;
-    object.set_in_spec("rolledBack", json!(spec.rolled_back.then_some(true)));
+    object.set_in_spec(
+        views::PluginSpec::ROLLED_BACK.name,
+        json!(spec.rolled_back.then_some(true)),
+    );
+
     let reason = stored
         .and_then(rollback_reason)
         .filter(|_| before.mode == Mode::Standby);
     if is_same && spec.image.is_empty() && reason.is_some() && reason == spec.mode.rollback_reason() {
         spec.mode = Mode::Standby;
-        object.set_in_spec("mode", json!(spec.mode));
+        object.set_in_spec(views::PluginSpec::MODE.name, json!(spec.mode));
     }
     Ok(spec)
 }
@@ -113,6 +129,7 @@ fn check_source(spec: &PluginSpec, state: &Snapshot, causes: &mut Causes) {
         );
         causes.add("spec.digest", message);
     }
+
     let secrets = &spec.image_pull_secrets;
     if !secrets.is_empty() && spec.image.is_empty() {
         causes.add("spec.imagePullSecrets", "they have no effect without spec.image");
@@ -132,8 +149,10 @@ pub fn wrong_write_grant<'a>(world: World, grants: impl IntoIterator<Item = &'a 
 
 /// Returns whether a write leaves a controller without grants, where a server of a lower level would allow it everything.
 fn is_open_to_older_servers(request: &Request<'_>, spec: &PluginSpec) -> bool {
-    let had_none =
-        |stored: &Document| stored["spec"]["world"] == "controller" && stored["spec"]["grants"].items().is_empty();
+    let had_none = |stored: &Document| {
+        let spec = stored.get(Plugin::SPEC);
+        spec.world() == "controller" && spec.grants().is_empty()
+    };
     let stays_as_stored = spec.image.is_empty() && request.stored.is_some_and(had_none);
     spec.world == World::Controller
         && spec.grants.is_empty()
@@ -146,22 +165,23 @@ fn is_open_to_older_servers(request: &Request<'_>, spec: &PluginSpec) -> bool {
 /// # Errors
 /// `Invalid` with the wrong fields; `Conflict` if the feature level is too low for the plugin.
 fn admit(request: &Request<'_>, object: &mut Document) -> Result<(), ApiError> {
-    let (spec, state) = (keep_cluster_fields(request.stored, object)?, request.state);
+    let state = request.state;
+    let spec = keep_cluster_fields(request.stored, object)?;
     features::require_world(state, spec.world)?;
+
     let mut causes = Causes::default();
     check_source(&spec, state, &mut causes);
     if let Some(wrong) = spec.wrong_grant() {
         causes.add("spec.grants", wrong);
     }
+
     // Earlier builds have stored such grants, and these objects must stay writable.
-    let is_stored = |grant: &str| {
-        request
-            .stored
-            .is_some_and(|stored| stored["spec"]["grants"].strings().any(|known| known == grant))
-    };
+    let stored = request.stored.map(|stored| stored.get(Plugin::SPEC).grants());
+    let is_stored = |grant: &str| stored.is_some_and(|stored| stored.contains(grant));
     if let Some(wrong) = wrong_write_grant(spec.world, spec.grants.iter().filter(|grant| !is_stored(grant))) {
         causes.add("spec.grants", wrong);
     }
+
     if is_open_to_older_servers(request, &spec) {
         causes.add(
             "spec.grants",
@@ -171,6 +191,7 @@ fn admit(request: &Request<'_>, object: &mut Document) -> Result<(), ApiError> {
     if let Some(wrong) = spec.wrong_slot() {
         causes.add("spec.slot", wrong);
     }
+
     if causes.0.is_empty() {
         return Ok(());
     }

@@ -1,6 +1,9 @@
 //! ResourceQuotas. A name that nothing would count is refused. The state enforces them within a commit.
 use crate::{Causes, Document, FieldValue, Strategy, limit_range::amounts, pod::rules::millis};
-use sampan_api::quota::Measure;
+use sampan_api::{
+    quota::Measure,
+    views::{ResourceQuota, ResourceQuotaSpec, ScopedResourceSelectorRequirement},
+};
 use sampan_printers::{
     columns::{AGE, NAME, standard},
     json::plain,
@@ -9,14 +12,14 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The scope that selects claims. The others select pods.
-const OF_CLAIMS: &str = "VolumeAttributesClass";
+const OF_CLAIMS: &str = ResourceQuotaSpec::SCOPES_VOLUME_ATTRIBUTES_CLASS;
 
 pub(crate) const RESOURCE_QUOTA: Strategy = Strategy {
     kinds: &["ResourceQuota"],
     validate,
     validate_client,
     check_immutable: |stored, next, causes| {
-        let [had, has] = [stored, next].map(|quota| BTreeSet::from_iter(quota["spec"]["scopes"].strings()));
+        let [had, has] = [stored, next].map(|quota| listed_scopes(quota.get(ResourceQuota::SPEC)));
         if had != has {
             causes.immutable("spec.scopes", "");
         }
@@ -30,32 +33,32 @@ pub(crate) const RESOURCE_QUOTA: Strategy = Strategy {
     ..Strategy::DEFAULT
 };
 
+fn listed_scopes(spec: ResourceQuotaSpec<'_>) -> BTreeSet<&str> {
+    spec.scopes().json().strings().collect()
+}
+
 fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    let mut scopes = BTreeSet::from_iter(spec["scopes"].strings());
-    for (number, requirement) in spec["scopeSelector"]["matchExpressions"].indexed() {
-        let at = format!("spec.scopeSelector.matchExpressions[{number}]");
-        let (scope, operator) = (&requirement["scopeName"], &requirement["operator"]);
-        scopes.extend(scope.as_str());
-        let operators: &[&str] = if scope == "PriorityClass" || scope == OF_CLAIMS {
-            &["In", "NotIn", "Exists", "DoesNotExist"]
-        } else {
-            &["Exists"]
-        };
-        causes.required_one_of(format_args!("{at}.operator"), operator, operators);
-        if (operator == "In" || operator == "NotIn") == requirement["values"][0].is_null() {
-            causes.add(
-                format!("{at}.values"),
-                "required with In and NotIn, and only with these",
-            );
-        }
+    let spec = object.get(ResourceQuota::SPEC);
+    let mut scopes = listed_scopes(spec);
+    for (number, requirement) in spec.scope_selector().match_expressions().iter().enumerate() {
+        scopes.extend(requirement.json()[ScopedResourceSelectorRequirement::SCOPE_NAME].as_str());
+        validate_requirement(
+            &format!("spec.scopeSelector.matchExpressions[{number}]"),
+            requirement,
+            causes,
+        );
     }
-    for scope in ["Terminating", "BestEffort"] {
+
+    for scope in [
+        ResourceQuotaSpec::SCOPES_TERMINATING,
+        ResourceQuotaSpec::SCOPES_BEST_EFFORT,
+    ] {
         if scopes.contains(scope) && scopes.contains(format!("Not{scope}").as_str()) {
             causes.add("spec.scopes", format!("no pod is both {scope} and Not{scope}"));
         }
     }
-    for name in amounts("spec.hard", &spec["hard"], causes).into_keys() {
+
+    for name in amounts("spec.hard", spec.hard(), causes).into_keys() {
         let message = match Measure::named(name).map(Measure::resource) {
             None => "is not counted: expected a name such as pods, requests.cpu, limits.memory or count/jobs.batch",
             Some(resource) if resource != "pods" && scopes.iter().any(|scope| *scope != OF_CLAIMS) => {
@@ -70,26 +73,41 @@ fn validate(object: &Document, causes: &mut Causes) {
     }
 }
 
+fn validate_requirement(at: &str, requirement: ScopedResourceSelectorRequirement<'_>, causes: &mut Causes) {
+    let operators: &[&str] = match requirement.scope_name() {
+        ResourceQuotaSpec::SCOPES_PRIORITY_CLASS | OF_CLAIMS => &["In", "NotIn", "Exists", "DoesNotExist"],
+        _ => &["Exists"],
+    };
+    let operator = &requirement.json()[ScopedResourceSelectorRequirement::OPERATOR];
+    causes.required_one_of(format_args!("{at}.operator"), operator, operators);
+
+    let has_values = !requirement.values().json()[0].is_null();
+    if matches!(requirement.operator(), "In" | "NotIn") != has_values {
+        causes.add(
+            format!("{at}.values"),
+            "required with In and NotIn, and only with these",
+        );
+    }
+}
+
 /// Formats the amounts whose names begin with `limits.`, or all others: `pods: 2/10`.
 fn usage(quota: &Value, of_limits: bool) -> String {
-    let amounts = quota["status"]["hard"]
-        .entries()
+    let status = ResourceQuota::new(quota).status();
+    let amounts = status
+        .hard()
+        .iter()
         .filter(|(name, _)| name.starts_with("limits.") == of_limits);
-    let amounts =
-        amounts.map(|(name, hard)| format!("{name}: {}/{}", plain(&quota["status"]["used"][name]), plain(hard)));
+    let amounts = amounts.map(|(name, hard)| format!("{name}: {}/{}", plain(&status.used().json()[name]), plain(hard)));
     Vec::from_iter(amounts).join(", ")
 }
 
 fn validate_client(_: Option<&Document>, quota: &Document, causes: &mut Causes) {
-    let spec = &quota["spec"];
-    let selected = spec["scopeSelector"]["matchExpressions"]
-        .items()
-        .iter()
-        .map(|one| &one["scopeName"]);
-    let is_best_effort = selected
-        .chain(spec["scopes"].items())
-        .any(|scope| scope == "BestEffort");
-    for (name, amount) in spec["hard"].entries() {
+    let spec = quota.get(ResourceQuota::SPEC);
+    let selected = spec.scope_selector().match_expressions().iter();
+    let mut scopes = selected.map(|one| one.scope_name()).chain(spec.scopes());
+    let is_best_effort = scopes.any(|scope| scope == ResourceQuotaSpec::SCOPES_BEST_EFFORT);
+
+    for (name, amount) in spec.hard().iter() {
         let field = format_args!("spec.hard[{name}]");
         let is_count = !["cpu", "memory", "storage", "hugepages-"]
             .iter()

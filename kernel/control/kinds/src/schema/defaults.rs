@@ -62,11 +62,13 @@ pub fn complete(object: &mut Object) {
 /// Completes an object as Kubernetes' API server does: nulls, unknown fields, and empty lists and maps are removed, quantities
 /// get their canonical form, and missing fields their defaults. The metadata is not changed. Values of a wrong type stay.
 pub fn set_defaults(document: &mut Document) {
-    let (rules, strategy) = (&*RULES, table::of(&document.kind));
+    let rules = &*RULES;
+    let strategy = table::of(&document.kind);
     let Some(of) = document.kind_info().ok().and_then(|kind| rules.schema.of_kind(kind)) else {
         return;
     };
     document.retain(|name| of.field(name).is_some());
+
     // Servers of other versions may have written further fields into Sampan's own kinds.
     let is_of_kubernetes = !document.api_version.contains("sampan.dev/");
     for field in &of.fields {
@@ -85,6 +87,7 @@ pub fn set_defaults(document: &mut Document) {
                 document.remove(name);
             }
         }
+
         let is_unset = |_: &&Value| !document.contains(name) || document[name] == "";
         if let Some(mut value) = field.default.as_ref().filter(is_unset).cloned() {
             complete_value(rules, &field.value, &mut value);
@@ -143,6 +146,7 @@ fn complete_fields(rules: &Rules, at: usize, fields: &mut Map<String, Value>) ->
     let before = fields.len();
     fields.retain(|name, value| of.field(name).is_some_and(|field| !is_nothing(&field.value, value)));
     let mut changed = fields.len() != before;
+
     if let Some(defaulter) = rules.defaulters[at] {
         let before = fields.len();
         let defaults = defaulter(fields);
@@ -154,6 +158,7 @@ fn complete_fields(rules: &Rules, at: usize, fields: &mut Map<String, Value>) ->
             }
         }
     }
+
     for field in &of.fields {
         let Some(default) = &field.default else { continue };
         let value = fields.get(field.name);
@@ -162,6 +167,7 @@ fn complete_fields(rules: &Rules, at: usize, fields: &mut Map<String, Value>) ->
             changed = true;
         }
     }
+
     for (name, value) in fields.iter_mut() {
         if let Some(field) = of.field(name) {
             changed |= match (of.name, field.name) {

@@ -37,7 +37,8 @@ pub fn check_document(kind: &KindInfo, document: &Document, metadata: &Value) ->
 }
 
 fn check_object<'a>(kind: &KindInfo, fields: impl Iterator<Item = (&'a str, &'a Value)>) -> SchemaReport {
-    let (schema, report) = (Schema::get(), SchemaReport::default());
+    let schema = Schema::get();
+    let report = SchemaReport::default();
     let mut reader = Reader {
         schema,
         report,
@@ -133,6 +134,7 @@ impl Reader {
                 Some(expected) => expected,
             },
         };
+
         // Such a value is often a password that its author has forgotten to encode.
         let message = || match of {
             FieldType::Bytes if !value.is_array() => format!("the value is not {expected}"),

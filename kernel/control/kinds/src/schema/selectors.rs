@@ -12,9 +12,13 @@ use crate::{
     causes::is_empty_selector,
     names::{bad_label_key, bad_label_value, is_label_key, is_label_text, is_qualified_name},
 };
+use sampan_api::views::{
+    JobSpec, LabelSelector, LabelSelectorRequirement, NetworkPolicySpec, ParamRef, PodAffinity, PodAffinityTerm,
+    PodSpec, ServiceSpec, TopologySpreadConstraint,
+};
 use serde_json::Value;
 
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const REQUIRED: &str = PodAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION.name;
 
 /// What the selectors in a field, and in all fields below it, are for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,21 +42,27 @@ pub enum Purpose {
 impl Purpose {
     /// Returns the purpose within a field of `parent`, which has the type `of`.
     pub fn within(self, of: &str, field: &str, parent: &Value) -> Self {
-        let has = |rules: &str| !parent[rules].items().is_empty();
+        let has_rules = |policy: NetworkPolicySpec<'_>| !policy.ingress().is_empty() || !policy.egress().is_empty();
         match (of, field) {
-            ("NetworkPolicySpec", "podSelector") if has("ingress") || has("egress") => Purpose::RestrictsAndAllows,
+            ("NetworkPolicySpec", "podSelector") if has_rules(NetworkPolicySpec::new(parent)) => {
+                Purpose::RestrictsAndAllows
+            }
             ("NetworkPolicySpec", "podSelector")
             | ("PodDisruptionBudgetSpec" | "MatchResources" | "ValidatingWebhook" | "MutatingWebhook", _) => {
                 Purpose::Restricts
             }
-            ("ParamRef", _) if parent["parameterNotFoundAction"] != "Deny" => Purpose::Restricts,
+            ("ParamRef", _) if ParamRef::new(parent).parameter_not_found_action() != Some("Deny") => Purpose::Restricts,
             ("PodAntiAffinity", REQUIRED) => Purpose::Separates,
-            ("TopologySpreadConstraint", _) if parent["whenUnsatisfiable"] != "ScheduleAnyway" => Purpose::Separates,
+            ("TopologySpreadConstraint", _)
+                if TopologySpreadConstraint::new(parent).when_unsatisfiable() != "ScheduleAnyway" =>
+            {
+                Purpose::Separates
+            }
             ("NetworkPolicyPeer" | "AggregationRule", _) | ("NodeAffinity" | "PodAffinity", REQUIRED) => {
                 Purpose::Allows
             }
             ("DeploymentSpec", "selector") => Purpose::Owns,
-            ("JobSpec", "selector") if parent["manualSelector"] == true => Purpose::Owns,
+            ("JobSpec", "selector") if JobSpec::new(parent).manual_selector() == Some(true) => Purpose::Owns,
             ("MetricIdentifier", _) => Purpose::Metrics,
             _ => self,
         }
@@ -100,15 +110,19 @@ impl Check<'_> {
                 );
             }
             "LabelSelector" | "NodeSelectorTerm" => {
-                self.labels(path, value, "matchLabels");
-                for expression in value["matchExpressions"].items() {
+                self.labels(path, value, LabelSelector::MATCH_LABELS.name);
+                for expression in LabelSelector::new(value).match_expressions() {
                     self.expression(path.field("matchExpressions"), expression, of == "NodeSelectorTerm");
                 }
             }
-            "ServiceSpec" => self.labels(path, value, "selector"),
-            "PodSpec" => self.labels(path, value, "nodeSelector"),
+            "ServiceSpec" => self.labels(path, value, ServiceSpec::SELECTOR.name),
+            "PodSpec" => self.labels(path, value, PodSpec::NODE_SELECTOR.name),
             "PodAffinityTerm" | "TopologySpreadConstraint" => {
-                self.key(path.field("topologyKey"), value["topologyKey"].text(), Matches::Fewer);
+                self.key(
+                    path.field("topologyKey"),
+                    PodAffinityTerm::new(value).topology_key(),
+                    Matches::Fewer,
+                );
             }
             _ => {}
         }
@@ -125,18 +139,20 @@ impl Check<'_> {
         }
     }
 
-    fn expression(&mut self, path: Path<'_>, expression: &Value, is_of_nodes: bool) {
-        let (key, operator) = (expression["key"].text(), expression["operator"].text());
-        let has_values = !expression["values"].items().is_empty();
+    fn expression(&mut self, path: Path<'_>, expression: LabelSelectorRequirement<'_>, is_of_nodes: bool) {
+        let key = expression.key();
+        let operator = expression.operator();
+        let has_values = !expression.values().is_empty();
         let if_absent = match operator {
             "NotIn" | "DoesNotExist" => Matches::More,
             _ => Matches::Fewer,
         };
         self.key(path, key, if_absent);
+
         let unknown = "is not an operator of a selector: expected In, NotIn, Exists or DoesNotExist";
         let (defect, matches) = match operator {
             "In" | "NotIn" if has_values => {
-                let values = expression["values"].strings();
+                let values = expression.values().json().strings();
                 return values.for_each(|value| self.label_value(path, key, value, if_absent));
             }
             "In" | "NotIn" => ("needs values", Matches::AsWritten),

@@ -79,7 +79,8 @@ fn at(range: IpNet, offset: u32) -> IpAddr {
 impl ServiceRanges {
     /// Returns Kubernetes' message about a port that is no node port.
     pub fn port_out_of_range(&self, port: impl std::fmt::Display) -> String {
-        let (first, last) = (self.node_ports.start(), self.node_ports.end());
+        let first = self.node_ports.start();
+        let last = self.node_ports.end();
         format!("{port}: provided port is not in the valid range. The range of valid ports is {first}-{last}")
     }
 
@@ -143,7 +144,8 @@ impl ServiceRanges {
     }
 
     fn free_in(&self, range: IpNet) -> Option<IpAddr> {
-        let (first, end) = (first_given(range), size(range) - 1);
+        let first = first_given(range);
+        let end = size(range) - 1;
         let drawn = (0..RANDOM_ATTEMPTS).map(|_| rand::random_range(first..end));
         let mut addresses = drawn.chain(first..end).chain(1..first).map(|offset| at(range, offset));
         addresses.find(|address| {
@@ -165,15 +167,18 @@ impl ServiceRanges {
         let claim = |port: &u16| Claim::NodePort(*port, protocol.to_owned());
         let unclaimed = |port: &u16| state.holder(&claim(port)).is_none() && !own.contains(&claim(port));
         let free = |port: &u16| unclaimed(port) && !daemons.contains(&claim(port));
+
         let all = self.node_ports.clone();
         let drawn = (0..RANDOM_ATTEMPTS).map(|_| rand::random_range(all.clone())).find(free);
         let none = || {
-            let (first, last) = (all.start(), all.end());
+            let first = all.start();
+            let last = all.end();
             ApiError::new(
                 Reason::Forbidden,
                 format!("no node port is free between {first} and {last}: delete Services that are not needed"),
             )
         };
+
         let found = drawn.or_else(|| all.clone().find(free));
         // Last resort: a port on which some node itself listens. The other nodes still serve the Service there.
         found.or_else(|| all.clone().find(unclaimed)).ok_or_else(none)

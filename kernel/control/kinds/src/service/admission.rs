@@ -5,13 +5,16 @@ use super::{
     health_check,
     ip_families::{self, Wanted},
 };
-use crate::{Causes, Document, FieldValue, Request};
-use sampan_api::{ApiError, Reason};
+use crate::{Causes, Document, Request};
+use sampan_api::{
+    ApiError, Reason,
+    views::{Field, Service, ServicePort, ServiceSpec},
+};
 use sampan_state::{
     Snapshot,
     claims::{self, Claim},
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Default timeout of session affinity in seconds, as in Kubernetes.
@@ -39,159 +42,189 @@ fn complete(
     state: &Snapshot,
     ranges: &ServiceRanges,
 ) -> Result<(), ApiError> {
-    let Value::Object(mut spec) = service["spec"].clone() else {
+    let mut spec = service.get(Service::SPEC).json().clone();
+    if !spec.is_object() {
         return Ok(());
-    };
-    let before = stored.map_or(&Value::Null, |stored| &stored["spec"]);
-    let kind = given(&spec, "type").unwrap_or("ClusterIP").to_owned();
-    // Below the feature level 7, a Service has no other defaults than these.
-    default(&mut spec, "type", json!("ClusterIP"));
-    default(&mut spec, "sessionAffinity", json!("None"));
-    if spec["sessionAffinity"] == "ClientIP" {
-        let config = json!({"clientIP": {"timeoutSeconds": AFFINITY_SECONDS}});
-        default(&mut spec, "sessionAffinityConfig", config);
     }
-    for port in ports_mut(&mut spec) {
-        let Some(port) = port.as_object_mut() else { continue };
-        default(port, "protocol", json!("TCP"));
-        let number = port.get("port").cloned().unwrap_or_default();
-        // As in Kubernetes, these mean that no target port is set.
-        let is_unset = |target: &Value| *target == 0 || *target == "";
-        if port.get("targetPort").is_none_or(is_unset) {
-            port.remove("targetPort");
-        }
-        default(port, "targetPort", number);
-    }
+    let before = stored.map_or(ServiceSpec::new(&Value::Null), |stored| stored.get(Service::SPEC));
+
+    set_first_defaults(&mut spec);
+    let kind = spec[ServiceSpec::TYPE]
+        .as_str()
+        .unwrap_or(ServiceSpec::TYPE_CLUSTER_IP)
+        .to_owned();
     drop_fields_of_former_type(&mut spec, before, &kind);
     health_check::check(&service.metadata.name, &mut spec, before, ranges)?;
-    let wanted = check(service, &spec, before, &kind, ranges)?;
-    let Some(wanted) = wanted else {
-        for field in [
-            "clusterIP",
-            "clusterIPs",
-            "ipFamilies",
-            "ipFamilyPolicy",
-            "internalTrafficPolicy",
-        ] {
-            spec.remove(field);
-        }
+
+    let Some(wanted) = check(service, ServiceSpec::new(&spec), before, &kind, ranges)? else {
+        drop_addresses(&mut spec);
         service.set("spec", spec);
         return Ok(());
     };
     wanted.assign_to(&mut spec, ranges)?;
-    default(&mut spec, "internalTrafficPolicy", json!("Cluster"));
-    if kind != "ClusterIP" {
-        default(&mut spec, "externalTrafficPolicy", json!("Cluster"));
-        if kind == "LoadBalancer" {
-            default(&mut spec, "allocateLoadBalancerNodePorts", json!(true));
+    default(&mut spec, ServiceSpec::INTERNAL_TRAFFIC_POLICY, json!("Cluster"));
+
+    if kind != ServiceSpec::TYPE_CLUSTER_IP {
+        default(&mut spec, ServiceSpec::EXTERNAL_TRAFFIC_POLICY, json!("Cluster"));
+        if kind == ServiceSpec::TYPE_LOAD_BALANCER {
+            default(&mut spec, ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS, json!(true));
         }
+
+        // Each choice of ports avoids the claims that the Service has by then.
         service.set("spec", spec.clone());
         ports(&mut spec, before, claims::of(&service.to_object()), state, ranges)?;
         service.set("spec", spec.clone());
         health_check::assign(&mut spec, claims::of(&service.to_object()), state, ranges)?;
     }
+
     service.set("spec", spec);
     Ok(())
 }
 
-/// Removes what only a Service's former type had, unless the write changes it, as Kubernetes does.
-fn drop_fields_of_former_type(spec: &mut Map<String, Value>, before: &Value, kind: &str) {
-    let had = before["ports"].items();
-    for port in ports_mut(spec).filter_map(Value::as_object_mut) {
-        let is_kept = had.iter().any(|had| had.get("nodePort") == port.get("nodePort"));
-        // Kubernetes reserves no port that an ExternalName asks for, and here each stored one is reserved.
-        if kind == "ExternalName" || (kind == "ClusterIP" && is_kept) {
-            port.remove("nodePort");
+/// Below the feature level 7, a Service has no other defaults than these.
+fn set_first_defaults(spec: &mut Value) {
+    default(spec, ServiceSpec::TYPE, json!(ServiceSpec::TYPE_CLUSTER_IP));
+    default(
+        spec,
+        ServiceSpec::SESSION_AFFINITY,
+        json!(ServiceSpec::SESSION_AFFINITY_NONE),
+    );
+    if ServiceSpec::new(spec).session_affinity() == ServiceSpec::SESSION_AFFINITY_CLIENT_IP {
+        let config = json!({"clientIP": {"timeoutSeconds": AFFINITY_SECONDS}});
+        default(spec, ServiceSpec::SESSION_AFFINITY_CONFIG, config);
+    }
+
+    for port in ports_mut(spec).filter(|port| port.is_object()) {
+        default(port, ServicePort::PROTOCOL, json!(ServicePort::PROTOCOL_TCP));
+
+        // As in Kubernetes, 0 and "" mean that no target port is set.
+        let target = &port[ServicePort::TARGET_PORT];
+        if target.is_null() || *target == 0 || *target == "" {
+            port[ServicePort::TARGET_PORT] = port[ServicePort::PORT].clone();
         }
     }
-    let was_balanced = before["type"] == "LoadBalancer" && kind != "LoadBalancer";
-    for (field, is_obsolete) in [
-        ("externalTrafficPolicy", !comes_from_outside(spec, kind)),
-        ("allocateLoadBalancerNodePorts", was_balanced),
-        ("loadBalancerClass", was_balanced),
+}
+
+/// Removes the fields that only a Service with addresses has.
+fn drop_addresses(spec: &mut Value) {
+    for field in [
+        ServiceSpec::CLUSTER_IP.name,
+        ServiceSpec::CLUSTER_IPS.name,
+        ServiceSpec::IP_FAMILIES.name,
+        ServiceSpec::IP_FAMILY_POLICY.name,
+        ServiceSpec::INTERNAL_TRAFFIC_POLICY.name,
     ] {
-        if is_obsolete && spec.get(field) == before.get(field) {
-            spec.remove(field);
+        remove(spec, field);
+    }
+}
+
+/// Removes what only a Service's former type had, unless the write changes it, as Kubernetes does.
+fn drop_fields_of_former_type(spec: &mut Value, before: ServiceSpec<'_>, kind: &str) {
+    const NODE_PORT: &str = ServicePort::NODE_PORT.name;
+    let had = before.ports().as_slice();
+    for port in ports_mut(spec) {
+        let is_kept = had.iter().any(|had| had.get(NODE_PORT) == port.get(NODE_PORT));
+        // Kubernetes reserves no port that an ExternalName asks for, and here each stored one is reserved.
+        if kind == ServiceSpec::TYPE_EXTERNAL_NAME || (kind == ServiceSpec::TYPE_CLUSTER_IP && is_kept) {
+            remove(port, NODE_PORT);
+        }
+    }
+
+    let was_balanced = before.type_() == ServiceSpec::TYPE_LOAD_BALANCER && kind != ServiceSpec::TYPE_LOAD_BALANCER;
+    let is_internal = !comes_from_outside(ServiceSpec::new(spec), kind);
+    for (field, is_obsolete) in [
+        (ServiceSpec::EXTERNAL_TRAFFIC_POLICY.name, is_internal),
+        (ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS.name, was_balanced),
+        (ServiceSpec::LOAD_BALANCER_CLASS.name, was_balanced),
+    ] {
+        if is_obsolete && spec.get(field) == before.json().get(field) {
+            remove(spec, field);
         }
     }
 }
 
 /// Returns whether a Service can be accessed from outside, so that `externalTrafficPolicy` applies.
-fn comes_from_outside(spec: &Map<String, Value>, kind: &str) -> bool {
-    let addresses = spec.get("externalIPs").and_then(Value::as_array);
+fn comes_from_outside(spec: ServiceSpec<'_>, kind: &str) -> bool {
     match kind {
-        "ClusterIP" => addresses.is_some_and(|addresses| !addresses.is_empty()),
-        "ExternalName" => false,
+        ServiceSpec::TYPE_CLUSTER_IP => !spec.external_ips().is_empty(),
+        ServiceSpec::TYPE_EXTERNAL_NAME => false,
         _ => true,
     }
 }
 
 /// Sets missing node ports: those that the Service had, or free ones.
 fn ports(
-    spec: &mut Map<String, Value>,
-    before: &Value,
+    spec: &mut Value,
+    before: ServiceSpec<'_>,
     own: Vec<Claim>,
     state: &Snapshot,
     ranges: &ServiceRanges,
 ) -> Result<(), ApiError> {
-    let is_balanced = given(spec, "type") == Some("LoadBalancer");
-    if is_balanced && spec.get("allocateLoadBalancerNodePorts") == Some(&Value::Bool(false)) {
+    let given = ServiceSpec::new(spec);
+    if given.type_() == ServiceSpec::TYPE_LOAD_BALANCER && given.allocate_load_balancer_node_ports() == Some(false) {
         return Ok(());
     }
+
     let mut own: BTreeSet<Claim> = own.into_iter().collect();
     let mut daemons = None;
-    let had = before["ports"].items();
     for port in ports_mut(spec) {
-        if port["nodePort"].as_u64().is_some_and(|number| number > 0) {
+        let given = ServicePort::new(port);
+        if given.node_port() > 0 {
             continue;
         }
-        let protocol = port["protocol"].as_str().unwrap_or("TCP").to_owned();
-        let same = had
-            .iter()
-            .find(|had| had["port"] == port["port"] && had["protocol"] == port["protocol"]);
-        let kept = same
-            .and_then(|had| had["nodePort"].as_u64())
-            .and_then(|number| u16::try_from(number).ok());
-        let number = match kept.filter(|number| *number > 0) {
+
+        let protocol = protocol(given).to_owned();
+        let number = match former_node_port(given, before) {
             Some(number) => number,
             None => {
                 let daemons = daemons.get_or_insert_with(|| daemon_ports(state));
                 ranges.free_port(&protocol, state, &own, daemons)?
             }
         };
+
         own.insert(Claim::NodePort(number, protocol));
-        port["nodePort"] = number.into();
+        port[ServicePort::NODE_PORT] = number.into();
     }
     Ok(())
+}
+
+/// Returns the node port that the same port had in the stored spec.
+fn former_node_port(port: ServicePort<'_>, before: ServiceSpec<'_>) -> Option<u16> {
+    let fields = [ServicePort::PORT.name, ServicePort::PROTOCOL.name];
+    let is_same = |had: &ServicePort<'_>| fields.iter().all(|field| had.json()[field] == port.json()[field]);
+    let same = before.ports().iter().find(is_same)?;
+    u16::try_from(same.node_port()).ok().filter(|number| *number > 0)
 }
 
 /// Validates a Service. Returns its IP families and addresses, unless its type has none.
 fn check(
     service: &Document,
-    spec: &Map<String, Value>,
-    before: &Value,
+    spec: ServiceSpec<'_>,
+    before: ServiceSpec<'_>,
     kind: &str,
     ranges: &ServiceRanges,
 ) -> Result<Option<Wanted>, ApiError> {
-    let asked = given(spec, "clusterIP").unwrap_or_default();
     let mut causes = Causes::default();
-    let has_addresses = kind != "ExternalName";
-    let wanted = has_addresses.then(|| ip_families::wanted(&Value::Object(spec.clone()), before, ranges, &mut causes));
+    let has_addresses = kind != ServiceSpec::TYPE_EXTERNAL_NAME;
+    let wanted = has_addresses.then(|| ip_families::wanted(spec, before, ranges, &mut causes));
     check_ports(spec, kind, ranges, &mut causes);
-    if asked == "None" && kind != "ClusterIP" && kind != "ExternalName" {
+
+    if spec.cluster_ip() == "None" && kind != ServiceSpec::TYPE_CLUSTER_IP && has_addresses {
         let message = format!("a Service of the type {kind} needs an address: leave out \"None\"");
         causes.add("spec.clusterIP", message);
     }
-    if let Some(policy) = given(spec, "externalTrafficPolicy").filter(|_| !comes_from_outside(spec, kind)) {
+    let policy = spec.json()[ServiceSpec::EXTERNAL_TRAFFIC_POLICY].as_str();
+    if let Some(policy) = policy.filter(|_| !comes_from_outside(spec, kind)) {
         let message = format!(
             "\"{policy}\" is only valid for a Service accessible from outside, and one of the type {kind} is not: set type: \
              NodePort or LoadBalancer, or leave it out"
         );
         causes.add("spec.externalTrafficPolicy", message);
     }
-    if kind == "ExternalName" && given(spec, "externalName").is_none_or(str::is_empty) {
+    if !has_addresses && spec.external_name().is_empty() {
         causes.add("spec.externalName", "required for the type ExternalName");
     }
+
     if causes.0.is_empty() {
         return Ok(wanted);
     }
@@ -199,40 +232,37 @@ fn check(
     Err(ApiError::invalid(message, causes.0))
 }
 
-fn check_ports(spec: &Map<String, Value>, kind: &str, ranges: &ServiceRanges, causes: &mut Causes) {
-    let asked = given(spec, "clusterIP").unwrap_or_default();
-    let ports = spec.get("ports").map(Value::items).unwrap_or_default();
-    if ports.is_empty() && kind != "ExternalName" && asked != "None" {
+fn check_ports(spec: ServiceSpec<'_>, kind: &str, ranges: &ServiceRanges, causes: &mut Causes) {
+    let ports = spec.ports();
+    if ports.is_empty() && kind != ServiceSpec::TYPE_EXTERNAL_NAME && spec.cluster_ip() != "None" {
         causes.add("spec.ports", "required: at least one");
     }
-    let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
+
+    let mut names = BTreeSet::new();
+    let mut numbers = BTreeSet::new();
     for (at, port) in ports.iter().enumerate() {
         let field = |name: &str| format!("spec.ports[{at}].{name}");
-        let number = port["port"].as_u64().unwrap_or_default();
+        let number = port.port().max(0);
         if !(1..=65_535).contains(&number) {
             causes.add(
                 field("port"),
                 format!("{number} is not a port: it must be between 1 and 65535"),
             );
         }
-        let name = port["name"].text();
+
+        let name = port.name();
         if ports.len() > 1 && name.is_empty() {
             causes.add(field("name"), "required where there are several ports");
-        } else if !name.is_empty() && !names.insert(name.to_owned()) {
+        } else if !name.is_empty() && !names.insert(name) {
             causes.add(field("name"), format!("duplicate value \"{name}\""));
         }
-        if !numbers.insert((number, port["protocol"].to_string())) {
-            causes.add(
-                field("port"),
-                format!(
-                    "duplicate value {number}/{}",
-                    port["protocol"].as_str().unwrap_or("TCP")
-                ),
-            );
+        if !numbers.insert((number, port.json()[ServicePort::PROTOCOL].to_string())) {
+            causes.add(field("port"), format!("duplicate value {number}/{}", protocol(port)));
         }
-        let node = port["nodePort"].as_u64().unwrap_or_default();
+
+        let node = port.node_port();
         let within = u16::try_from(node).is_ok_and(|node| ranges.node_ports.contains(&node));
-        if node > 0 && kind == "ClusterIP" {
+        if node > 0 && kind == ServiceSpec::TYPE_CLUSTER_IP {
             causes.add(
                 field("nodePort"),
                 "not allowed for a Service of the type ClusterIP: set type: NodePort",
@@ -243,19 +273,29 @@ fn check_ports(spec: &Map<String, Value>, kind: &str, ranges: &ServiceRanges, ca
     }
 }
 
-fn ports_mut(spec: &mut Map<String, Value>) -> impl Iterator<Item = &mut Value> {
-    let ports = spec.get_mut("ports").and_then(Value::as_array_mut);
+fn ports_mut(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let ports = spec.get_mut(ServiceSpec::PORTS.name).and_then(Value::as_array_mut);
     ports.into_iter().flatten()
 }
 
-fn given<'a>(spec: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
-    spec.get(name).and_then(Value::as_str)
+/// Unlike the view, this keeps an empty protocol.
+fn protocol(port: ServicePort<'_>) -> &str {
+    port.json()[ServicePort::PROTOCOL]
+        .as_str()
+        .unwrap_or(ServicePort::PROTOCOL_TCP)
 }
 
 /// Sets a field that is absent or null.
-fn default(map: &mut Map<String, Value>, name: &str, value: Value) {
-    if map.get(name).is_none_or(Value::is_null) {
-        map.insert(name.to_owned(), value);
+fn default<Parent, T>(object: &mut Value, field: Field<Parent, T>, value: Value) {
+    if object[field.name].is_null() {
+        object[field.name] = value;
+    }
+}
+
+/// Removes a field, if the value is an object.
+fn remove(object: &mut Value, name: &str) {
+    if let Some(fields) = object.as_object_mut() {
+        fields.remove(name);
     }
 }
 

@@ -1,6 +1,8 @@
 //! Finds the ready endpoints of a Service's port, for the connections that a server makes itself.
-use crate::FieldValue;
-use sampan_api::{LabelSelector, Object, Selection};
+use sampan_api::{
+    LabelSelector, Object, Selection,
+    views::{EndpointPort, EndpointSlice, ServicePort, ServiceSpec},
+};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -16,37 +18,37 @@ pub struct Endpoint {
 /// there is no such port.
 pub fn ready(state: &Snapshot, service: &Object, is_wanted: impl Fn(&str, u16) -> bool) -> Option<Vec<Endpoint>> {
     let spec = service.field_value("spec");
-    let served = spec["ports"]
-        .items()
-        .iter()
-        .filter(|port| matches!(port["protocol"].text(), "" | "TCP"))
-        .find(|port| number(port).is_some_and(|number| is_wanted(port["name"].text(), number)))?;
+    let ports = ServiceSpec::new(&spec).ports().iter();
+    let served = ports
+        .filter(|port| port.protocol() == ServicePort::PROTOCOL_TCP)
+        .find(|port| number(&port.json()[ServicePort::PORT]).is_some_and(|number| is_wanted(port.name(), number)))?;
+
     let meta = &service.metadata;
     let slices = Selection {
         namespace: meta.namespace.clone(),
         labels: LabelSelector::parse(&format!("kubernetes.io/service-name={}", meta.name)).ok()?,
         ..Selection::of("endpointslices.discovery.k8s.io")
     };
+
     let mut found = Vec::new();
     for (_, slice) in state.list(&slices) {
-        let (ports, endpoints) = (slice.field_value("ports"), slice.field_value("endpoints"));
-        let port = ports
-            .items()
+        let ports = slice.field_value(EndpointSlice::PORTS.name);
+        let port = EndpointSlice::PORTS
+            .read(&ports)
             .iter()
-            .find(|port| port["name"].text() == served["name"].text());
-        let Some(port) = port.and_then(number) else {
+            .find(|port| port.name() == served.name());
+        let Some(port) = port.and_then(|port| number(&port.json()[EndpointPort::PORT])) else {
             continue;
         };
-        for endpoint in endpoints
-            .items()
-            .iter()
-            .filter(|endpoint| endpoint["conditions"]["ready"] != false)
-        {
-            let target = &endpoint["targetRef"];
-            let is_own_pod = target["kind"] == "Pod" && ["", &meta.namespace].contains(&target["namespace"].text());
+
+        let endpoints = slice.field_value(EndpointSlice::ENDPOINTS.name);
+        let endpoints = EndpointSlice::ENDPOINTS.read(&endpoints).iter();
+        for endpoint in endpoints.filter(|endpoint| endpoint.conditions().ready() != Some(false)) {
+            let target = endpoint.target_ref();
+            let is_own_pod = target.kind() == "Pod" && ["", &meta.namespace].contains(&target.namespace());
             found.push(Endpoint {
-                pod: is_own_pod.then(|| target["name"].text().to_owned()),
-                address: endpoint["addresses"][0].text().to_owned(),
+                pod: is_own_pod.then(|| target.name().to_owned()),
+                address: endpoint.addresses().first().unwrap_or_default().to_owned(),
                 port,
             });
         }
@@ -54,6 +56,7 @@ pub fn ready(state: &Snapshot, service: &Object, is_wanted: impl Fn(&str, u16) -
     Some(found)
 }
 
+/// Returns `None` for an absent port, and for one out of range.
 fn number(port: &Value) -> Option<u16> {
-    port["port"].as_u64()?.try_into().ok()
+    port.as_u64()?.try_into().ok()
 }

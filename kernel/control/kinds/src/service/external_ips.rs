@@ -1,10 +1,11 @@
 //! Refuses the `externalIPs` that no administrator has allowed for a namespace. A Service keeps those that it has.
-use crate::{Document, FieldValue, Request};
+use crate::{Document, Request};
 use network_annotations::external_ips::{ALLOWED, refusal, refused};
-use sampan_api::{ApiError, Key};
+use sampan_api::{ApiError, Key, views::Service};
 
 pub(super) fn admit(request: &Request<'_>, service: &Document) -> Result<(), ApiError> {
-    if service["spec"]["externalIPs"].items().is_empty() {
+    let spec = service.get(Service::SPEC);
+    if spec.external_ips().is_empty() {
         return Ok(());
     }
 
@@ -12,11 +13,9 @@ pub(super) fn admit(request: &Request<'_>, service: &Document) -> Result<(), Api
     let allowed = namespace
         .as_ref()
         .and_then(|namespace| namespace.metadata.annotations.get(ALLOWED));
-    let stored = request
-        .stored
-        .map_or(&[][..], |stored| stored["spec"]["externalIPs"].items());
-    let mut refused = refused(&service["spec"], allowed.map_or("", String::as_str));
-    match refused.find(|address| !stored.iter().any(|own| own == address)) {
+    let stored = request.stored.map(|stored| stored.get(Service::SPEC).external_ips());
+    let mut refused = refused(spec.json(), allowed.map_or("", String::as_str));
+    match refused.find(|address| !stored.is_some_and(|stored| stored.contains(address))) {
         Some(address) => Err(service.invalid("spec.externalIPs", refusal(&request.key.namespace, address))),
         None => Ok(()),
     }

@@ -2,9 +2,12 @@
 //! cluster's ranges. The rules are those of Kubernetes:
 //! <https://kubernetes.io/docs/concepts/services-networking/dual-stack/#services>.
 use super::addresses::ServiceRanges;
-use crate::{Causes, FieldValue};
-use sampan_api::ApiError;
-use serde_json::{Map, Value, json};
+use crate::Causes;
+use sampan_api::{
+    ApiError,
+    views::{List, ServiceSpec},
+};
+use serde_json::{Value, json};
 use std::net::IpAddr;
 
 const SINGLE: &str = "SingleStack";
@@ -29,14 +32,14 @@ fn name(is_v6: bool) -> &'static str {
 }
 
 /// Returns the non-empty strings of a list.
-fn texts(value: &Value) -> Vec<&str> {
-    value.strings().filter(|text| !text.is_empty()).collect()
+fn texts<'a>(list: List<'a, &'a str>) -> Vec<&'a str> {
+    list.iter().filter(|text| !text.is_empty()).collect()
 }
 
 /// Returns the addresses in a spec: `clusterIPs`, with `clusterIP` as the first.
-fn named(spec: &Value) -> Vec<&str> {
-    let first = spec["clusterIP"].as_str().filter(|text| !text.is_empty());
-    let mut all = texts(&spec["clusterIPs"]);
+fn named(spec: ServiceSpec<'_>) -> Vec<&str> {
+    let first = Some(spec.cluster_ip()).filter(|text| !text.is_empty());
+    let mut all = texts(spec.cluster_ips());
     if let Some(first) = first {
         match all.first_mut() {
             Some(known) => *known = first,
@@ -48,14 +51,14 @@ fn named(spec: &Value) -> Vec<&str> {
 
 /// The requested spec and the previous one, while they are evaluated.
 struct Reading<'a> {
-    spec: &'a Value,
-    before: &'a Value,
+    spec: ServiceSpec<'a>,
+    before: ServiceSpec<'a>,
     ranges: &'a ServiceRanges,
     causes: &'a mut Causes,
 }
 
 /// Determines the families and addresses of a Service from its spec and the previous one.
-pub fn wanted(spec: &Value, before: &Value, ranges: &ServiceRanges, causes: &mut Causes) -> Wanted {
+pub fn wanted(spec: ServiceSpec<'_>, before: ServiceSpec<'_>, ranges: &ServiceRanges, causes: &mut Causes) -> Wanted {
     Reading {
         spec,
         before,
@@ -71,9 +74,11 @@ impl Reading<'_> {
     }
 
     fn read(&mut self) -> Wanted {
-        let (spec, before) = (self.spec, self.before);
+        let Reading { spec, before, .. } = *self;
         let is_dual = self.ranges.addresses.is_dual();
-        let (mut named, had) = (named(spec), named(before));
+
+        let had = named(before);
+        let mut named = named(spec);
         if named.is_empty() {
             named.clone_from(&had);
         }
@@ -83,15 +88,17 @@ impl Reading<'_> {
         } else {
             self.addresses(&named, &had)
         };
+
         let (mut families, has_requested_families) = self.families(&addresses);
         let asked = self.policy(families.len().max(addresses.len()));
         if families.is_empty() {
             families.push(false);
         }
+
         // A request for a single family drops the second one if that was assigned automatically, and is an error if it names
         // two itself.
         if asked == SINGLE && families.len().max(addresses.len()) > 1 {
-            let kept = texts(&before["ipFamilies"]).starts_with(&texts(&spec["ipFamilies"])) && had.starts_with(&named);
+            let kept = texts(before.ip_families()).starts_with(&texts(spec.ip_families())) && had.starts_with(&named);
             if !kept {
                 let field = if families.len() > 1 { "ipFamilies" } else { "clusterIPs" };
                 let message = format!("may have one value only unless ipFamilyPolicy is {PREFER} or {REQUIRE}");
@@ -100,8 +107,9 @@ impl Reading<'_> {
             families.truncate(1);
             addresses.truncate(1);
         }
+
         // As in Kubernetes, the endpoints of a headless Service without a selector may be of any family.
-        let needs_no_range = is_headless && spec["selector"].as_object().is_none_or(Map::is_empty);
+        let needs_no_range = is_headless && spec.selector().is_empty();
         let policy = match asked {
             "" if needs_no_range && !has_requested_families && is_dual => REQUIRE,
             "" => SINGLE,
@@ -115,6 +123,7 @@ impl Reading<'_> {
         } else if (policy == REQUIRE || (policy == PREFER && is_dual)) && families.len() == 1 {
             families.push(!families[0]);
         }
+
         if !needs_no_range {
             self.check_ranges(&families);
         }
@@ -157,6 +166,7 @@ impl Reading<'_> {
                 _ => self.cause(&format!("clusterIPs[{at}]"), message),
             }
         }
+
         if named.len() > 2 {
             self.cause("clusterIPs", "at most one of each family".to_owned());
         }
@@ -165,10 +175,11 @@ impl Reading<'_> {
 
     /// Returns the families, requested or implied by addresses, and whether any were requested.
     fn families(&mut self, addresses: &[IpAddr]) -> (Vec<bool>, bool) {
-        let mut requested_families = texts(&self.spec["ipFamilies"]);
+        let mut requested_families = texts(self.spec.ip_families());
         if requested_families.is_empty() {
-            requested_families = texts(&self.before["ipFamilies"]);
+            requested_families = texts(self.before.ip_families());
         }
+
         let mut families = Vec::new();
         for (at, text) in requested_families.iter().enumerate() {
             let field = format!("ipFamilies[{at}]");
@@ -181,6 +192,7 @@ impl Reading<'_> {
                 families.push(is_v6);
             }
         }
+
         let is_requested = !families.is_empty();
         for address in addresses.iter().skip(families.len()) {
             if !families.contains(&address.is_ipv6()) {
@@ -192,10 +204,10 @@ impl Reading<'_> {
 
     /// Returns the requested policy; empty if there is none. Two families or addresses imply that both are required.
     fn policy(&mut self, count: usize) -> &'static str {
-        let policy_of = |spec: &Value| spec["ipFamilyPolicy"].as_str().map(str::to_owned);
-        let Some(text) = policy_of(self.spec).or_else(|| policy_of(self.before)) else {
+        let Some(text) = self.spec.ip_family_policy().or(self.before.ip_family_policy()) else {
             return if count > 1 { REQUIRE } else { "" };
         };
+
         let known = [SINGLE, PREFER, REQUIRE].into_iter().find(|known| *known == text);
         known.unwrap_or_else(|| {
             let message = format!("\"{text}\" is not a policy: expected {SINGLE}, {PREFER} or {REQUIRE}");
@@ -223,9 +235,8 @@ impl Reading<'_> {
                 self.cause(&format!("clusterIPs[{at}]"), message);
             }
         }
-        let primary = texts(&self.before["ipFamilies"])
-            .first()
-            .map(|text| *text == name(true));
+
+        let primary = texts(self.before.ip_families()).first().map(|text| *text == name(true));
         let had_address = !named(self.before).is_empty();
         if had_address && primary.is_some_and(|primary| Some(&primary) != families.first()) {
             let message = "field is immutable: delete the Service and create it again".to_owned();
@@ -239,7 +250,7 @@ impl Wanted {
     ///
     /// # Errors
     /// `Forbidden` if no address is free.
-    pub fn assign_to(self, spec: &mut Map<String, Value>, ranges: &ServiceRanges) -> Result<(), ApiError> {
+    pub fn assign_to(self, spec: &mut Value, ranges: &ServiceRanges) -> Result<(), ApiError> {
         let mut given: Vec<String> = Vec::new();
         match &self.addresses {
             None => given.push(NONE.to_owned()),
@@ -250,11 +261,12 @@ impl Wanted {
                 }
             }
         }
-        spec.insert("clusterIP".to_owned(), json!(given.first()));
-        spec.insert("clusterIPs".to_owned(), json!(given));
+
+        spec[ServiceSpec::CLUSTER_IP] = json!(given.first());
+        spec[ServiceSpec::CLUSTER_IPS] = json!(given);
         let families: Vec<&str> = self.families.iter().map(|is_v6| name(*is_v6)).collect();
-        spec.insert("ipFamilies".to_owned(), json!(families));
-        spec.insert("ipFamilyPolicy".to_owned(), json!(self.policy));
+        spec[ServiceSpec::IP_FAMILIES] = json!(families);
+        spec[ServiceSpec::IP_FAMILY_POLICY] = json!(self.policy);
         Ok(())
     }
 }

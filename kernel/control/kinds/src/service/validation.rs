@@ -1,10 +1,13 @@
 //! Kubernetes' rules of Services that depend on the Service alone. Admission checks addresses and node ports when it assigns them.
 use crate::{
-    Causes, Document, FieldValue, address_ranges,
+    Causes, Document, address_ranges,
     names::{bad_dns_label, bad_port_name, is_dns_label, is_port_name},
 };
 use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES, TOPOLOGY};
-use sampan_api::{is_name, ranges};
+use sampan_api::{
+    is_name, ranges,
+    views::{IntOrString, Service, ServicePort, ServiceSpec},
+};
 use serde_json::Value;
 use std::net::IpAddr;
 
@@ -12,27 +15,27 @@ use std::net::IpAddr;
 const MAX_AFFINITY_SECONDS: i64 = 86_400;
 
 pub fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
+    let spec = object.get(Service::SPEC);
     name(object, causes);
-    for (at, one) in spec["ports"].indexed() {
+    for (at, one) in spec.ports().iter().enumerate() {
         port(&format!("spec.ports[{at}]"), one, causes);
     }
-    let name = spec["externalName"].text();
-    if spec["type"] == "ExternalName" && !name.is_empty() {
+
+    let name = spec.external_name();
+    if spec.type_() == ServiceSpec::TYPE_EXTERNAL_NAME && !name.is_empty() {
         causes.name("spec.externalName", name.strip_suffix('.').unwrap_or(name));
     }
-    let timeout = &spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"];
-    if timeout
-        .as_i64()
-        .is_some_and(|seconds| !(1..=MAX_AFFINITY_SECONDS).contains(&seconds))
-    {
-        let field = "spec.sessionAffinityConfig.clientIP.timeoutSeconds".to_owned();
+
+    let timeout = spec.session_affinity_config().client_ip().timeout_seconds();
+    if !(1..=MAX_AFFINITY_SECONDS).contains(&timeout) {
         let message = format!("{timeout} is not a valid timeout: expected 1 to {MAX_AFFINITY_SECONDS} seconds");
-        causes.add(field, message);
+        causes.add("spec.sessionAffinityConfig.clientIP.timeoutSeconds", message);
     }
-    for (at, address) in spec["externalIPs"].indexed() {
-        external(format!("spec.externalIPs[{at}]"), address.text(), causes);
+
+    for (at, address) in spec.external_ips().iter().enumerate() {
+        external(format!("spec.externalIPs[{at}]"), address, causes);
     }
+
     sources(spec, causes);
     if let Some(text) = object.metadata.annotations.get(SOURCE_RANGES) {
         source_ranges(
@@ -56,21 +59,23 @@ fn name(object: &Document, causes: &mut Causes) {
     }
 }
 
-fn port(at: &str, port: &Value, causes: &mut Causes) {
-    let name = port["name"].text();
+fn port(at: &str, port: ServicePort<'_>, causes: &mut Causes) {
+    let name = port.name();
     if !name.is_empty() && !is_dns_label(name) {
         causes.add(format!("{at}.name"), bad_dns_label(name, "name of a port"));
     }
+
     // Admission checks the others against the cluster's range.
-    if port["nodePort"].number() < 0 {
-        causes.port_number(format!("{at}.nodePort"), port["nodePort"].number());
+    if port.node_port() < 0 {
+        causes.port_number(format!("{at}.nodePort"), port.node_port());
     }
+
     // 0 and "" stand for the port itself.
-    match &port["targetPort"] {
-        Value::String(name) if !name.is_empty() && !is_port_name(name) => {
+    match port.target_port() {
+        Some(IntOrString::String(name)) if !name.is_empty() && !is_port_name(name) => {
             causes.add(format!("{at}.targetPort"), bad_port_name(name))
         }
-        target if target.number() != 0 => causes.port_number(format!("{at}.targetPort"), target.number()),
+        Some(IntOrString::Int(number)) if number != 0 => causes.port_number(format!("{at}.targetPort"), number),
         _ => {}
     }
 }
@@ -97,14 +102,20 @@ fn external(field: String, text: &str, causes: &mut Causes) {
 }
 
 pub fn warn(service: &Document, warnings: &mut Vec<String>) {
-    for (at, range) in service["spec"]["loadBalancerSourceRanges"].indexed() {
+    for (at, range) in service
+        .get(Service::SPEC)
+        .load_balancer_source_ranges()
+        .iter()
+        .enumerate()
+    {
         let field = format!("spec.loadBalancerSourceRanges[{at}]");
-        warnings.extend(address_ranges::warning(field, range.text().trim()));
+        warnings.extend(address_ranges::warning(field, range.trim()));
     }
     if let Some(text) = service.metadata.annotations.get(SOURCE_RANGES) {
         let ranges = network_annotations::list(text);
         warnings.extend(ranges.filter_map(|range| address_ranges::warning(SOURCE_RANGES, range)));
     }
+
     for key in TOPOLOGY {
         if let Some(mode) = service.metadata.annotations.get(key)
             && !["Auto", "auto", "Disabled", "disabled"].contains(&mode.as_str())
@@ -117,14 +128,14 @@ pub fn warn(service: &Document, warnings: &mut Vec<String>) {
 }
 
 /// Checks `loadBalancerSourceRanges`.
-fn sources(spec: &Value, causes: &mut Causes) {
+fn sources(spec: ServiceSpec<'_>, causes: &mut Causes) {
     let field = "spec.loadBalancerSourceRanges";
-    let found = spec["loadBalancerSourceRanges"].items();
-    if !found.is_empty() && spec["type"] != "LoadBalancer" {
+    let found = spec.load_balancer_source_ranges();
+    if !found.is_empty() && spec.type_() != ServiceSpec::TYPE_LOAD_BALANCER {
         let message = "has no effect without a load balancer: set type: LoadBalancer, or leave it out";
         return causes.add(field, message);
     }
-    source_ranges(field, found.iter().map(FieldValue::text), causes);
+    source_ranges(field, found.iter(), causes);
 }
 
 fn source_ranges<'a>(field: &str, found: impl Iterator<Item = &'a str>, causes: &mut Causes) {
@@ -141,29 +152,34 @@ fn source_ranges<'a>(field: &str, found: impl Iterator<Item = &'a str>, causes: 
 
 /// Checks the fields that only some types have. A change of the type may keep those of the former one, which admission removes.
 pub fn validate_client(stored: Option<&Document>, service: &Document, causes: &mut Causes) {
-    let (before, spec) = (stored.map_or(&Value::Null, |stored| &stored["spec"]), &service["spec"]);
-    let is_set =
-        |name: &&str| !spec[name].is_null() && spec[name] != serde_json::json!([]) && spec[name] != before[name];
+    let before = stored.map_or(&Value::Null, |stored| stored.get(Service::SPEC).json());
+    let spec = service.get(Service::SPEC);
+    let is_newly_set = |name: &str| {
+        let value = &spec.json()[name];
+        let is_empty = *value == serde_json::json!([]) || (name == ServiceSpec::CLUSTER_IP.name && value == "");
+        !value.is_null() && !is_empty && *value != before[name]
+    };
     let mut refuse = |names: &[&str], why: &str| {
-        for name in names.iter().copied().filter(is_set) {
-            causes.add_if(
-                spec[name] != "" || name != "clusterIP",
-                format_args!("spec.{name}"),
-                why,
-            );
+        for name in names {
+            causes.add_if(is_newly_set(name), format_args!("spec.{name}"), why);
         }
     };
-    if spec["type"] != "LoadBalancer" {
-        refuse(
-            &["allocateLoadBalancerNodePorts", "loadBalancerClass"],
-            "is only for the type LoadBalancer",
-        );
+
+    if spec.type_() != ServiceSpec::TYPE_LOAD_BALANCER {
+        let names = [
+            ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS.name,
+            ServiceSpec::LOAD_BALANCER_CLASS.name,
+        ];
+        refuse(&names, "is only for the type LoadBalancer");
     }
-    if spec["type"] == "ExternalName" {
-        refuse(
-            &["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"],
-            "is not for the type ExternalName",
-        );
+    if spec.type_() == ServiceSpec::TYPE_EXTERNAL_NAME {
+        let names = [
+            ServiceSpec::CLUSTER_IP.name,
+            ServiceSpec::CLUSTER_IPS.name,
+            ServiceSpec::IP_FAMILIES.name,
+            ServiceSpec::IP_FAMILY_POLICY.name,
+        ];
+        refuse(&names, "is not for the type ExternalName");
     }
 }
 

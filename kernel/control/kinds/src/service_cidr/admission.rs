@@ -1,8 +1,9 @@
 //! Checks ServiceCIDRs and IPAddresses against the addresses that the cluster has.
-use crate::{Document, FieldValue, Request};
+use crate::{Document, Request};
 use sampan_api::{
     ApiError, Key, Selection,
     ranges::{IpNet, any, overlap},
+    views::{IPAddress, MemberSpec, NodeStatus, ServiceCIDR, ServiceCIDRSpec},
 };
 use sampan_state::{
     Snapshot,
@@ -37,15 +38,15 @@ pub fn further_ranges(state: &Snapshot) -> Vec<IpNet> {
     let mut found = Vec::new();
     for (key, cidr) in state.list(&Selection::of(CIDRS)) {
         if *key.name != *DEFAULT_CIDR && cidr.metadata.deletion_timestamp.is_none() {
-            found.extend(further(&cidr.field_value("spec"), state));
+            found.extend(further(ServiceCIDRSpec::new(&cidr.field_value("spec")), state));
         }
     }
     found
 }
 
-fn further(spec: &Value, state: &Snapshot) -> Vec<IpNet> {
+fn further(spec: ServiceCIDRSpec<'_>, state: &Snapshot) -> Vec<IpNet> {
     let own = ranges::of(state).services;
-    let given = spec["cidrs"].strings().filter_map(any);
+    let given = spec.cidrs().iter().filter_map(any);
     given
         .filter(|range| !own.iter().any(|own| own.contains(range)))
         .collect()
@@ -55,12 +56,14 @@ fn further(spec: &Value, state: &Snapshot) -> Vec<IpNet> {
 pub fn machine_addresses(state: &Snapshot) -> BTreeMap<IpAddr, Key> {
     let mut found = BTreeMap::new();
     for (key, member) in state.list(&Selection::of("members.sampan.dev")) {
-        let address = member.field_value("spec")["address"].text().parse::<SocketAddr>();
+        let spec = member.field_value("spec");
+        let address = MemberSpec::new(&spec).address().parse::<SocketAddr>();
         found.extend(address.map(|address| (address.ip(), key)));
     }
+
     for (key, node) in state.list(&Selection::of("nodes")) {
-        for entry in node.field_value("status")["addresses"].items() {
-            let address = entry["address"].text().parse::<IpAddr>();
+        for entry in NodeStatus::new(&node.field_value("status")).addresses() {
+            let address = entry.address().parse::<IpAddr>();
             found.extend(address.map(|address| (address, key.clone())));
         }
     }
@@ -68,18 +71,24 @@ pub fn machine_addresses(state: &Snapshot) -> BTreeMap<IpAddr, Key> {
 }
 
 pub fn admit_ranges(request: &Request<'_>, cidr: &mut Document) -> Result<(), ApiError> {
-    let (spec, state) = (&cidr["spec"], request.state);
-    if request.stored.is_some_and(|stored| stored["spec"] == *spec) {
+    let state = request.state;
+    let spec = cidr.get(ServiceCIDR::SPEC);
+    if request
+        .stored
+        .is_some_and(|stored| stored.get(ServiceCIDR::SPEC) == spec)
+    {
         return Ok(());
     }
+
     let own = ranges::of(state).services.texts();
-    if cidr.metadata.name == DEFAULT_CIDR && spec["cidrs"] != json!(own) {
+    if cidr.metadata.name == DEFAULT_CIDR && *spec.cidrs().json() != json!(own) {
         let message = format!(
             "must be the cluster's own ranges, {}: use another name to add one",
             own.join(", ")
         );
         return Err(cidr.invalid("spec.cidrs", message));
     }
+
     for range in further(spec, state) {
         if let Some(why) = why_unusable(range, state) {
             return Err(cidr.invalid("spec.cidrs", format!("{range} {why}: choose another range")));
@@ -103,6 +112,7 @@ fn why_unusable(range: IpNet, state: &Snapshot) -> Option<String> {
     if let Some(reserved) = RESERVED.into_iter().filter_map(any).find(overlaps) {
         return Some(format!("overlaps with the reserved range {reserved}"));
     }
+
     let (address, machine) = machine_addresses(state)
         .into_iter()
         .find(|(address, _)| range.contains(address))?;
@@ -122,10 +132,11 @@ pub fn admit_address(request: &Request<'_>, object: &mut Document) -> Result<(),
     };
     if state
         .holder(&Claim::Address(address))
-        .is_some_and(|holder| spec_for(holder) == object["spec"])
+        .is_some_and(|holder| spec_for(holder) == *object.get(IPAddress::SPEC).json())
     {
         return Ok(());
     }
+
     let own = ranges::of(state).services;
     let Some(range) = own
         .iter()

@@ -7,7 +7,10 @@ pub use admission::{ADDRESSES, CIDRS, DEFAULT_CIDR, spec_for};
 pub(crate) use admission::{further_ranges, machine_addresses};
 
 use crate::{Causes, Document, FieldValue, Strategy};
-use sampan_api::ranges;
+use sampan_api::{
+    ranges,
+    views::{IPAddress, ParentReference, ServiceCIDR},
+};
 use sampan_printers::columns::{AGE, NAME, standard};
 use std::net::IpAddr;
 
@@ -16,7 +19,11 @@ pub(crate) const SERVICE_CIDR: Strategy = Strategy {
     validate: validate_ranges,
     check_immutable,
     admit: admission::admit_ranges,
-    columns: &[NAME, standard("CIDRS", |o, _| o["spec"]["cidrs"].joined()), AGE],
+    columns: &[
+        NAME,
+        standard("CIDRS", |o, _| ServiceCIDR::new(o).spec().cidrs().json().joined()),
+        AGE,
+    ],
     ..Strategy::DEFAULT
 };
 
@@ -28,9 +35,9 @@ pub(crate) const IP_ADDRESS: Strategy = Strategy {
     columns: &[
         NAME,
         standard("PARENTREF", |o, _| {
-            let part = |name: &str| o["spec"]["parentRef"][name].text();
-            let resource = [part("resource"), part("group")].join(".");
-            let parts = [resource.trim_end_matches('.'), part("namespace"), part("name")];
+            let parent = IPAddress::new(o).spec().parent_ref();
+            let resource = [parent.resource(), parent.group()].join(".");
+            let parts = [resource.trim_end_matches('.'), parent.namespace(), parent.name()];
             Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("/")
         }),
     ],
@@ -38,12 +45,13 @@ pub(crate) const IP_ADDRESS: Strategy = Strategy {
 };
 
 fn validate_ranges(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    if spec["cidrs"][0].is_null() {
+    let cidrs = object.get(ServiceCIDR::SPEC).cidrs().json();
+    if cidrs[0].is_null() {
         causes.add("spec.cidrs", "required: one range, or one of each family");
     }
+
     let mut families = Vec::new();
-    for (at, text) in spec["cidrs"].indexed().take(3) {
+    for (at, text) in cidrs.indexed().take(3) {
         let message = match ranges::any(text.text()) {
             None => format!("{text} is not a range such as 10.96.0.0/16"),
             Some(range) if range.trunc() != range => {
@@ -62,10 +70,8 @@ fn validate_ranges(object: &Document, causes: &mut Causes) {
 }
 
 fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
-    if !next["spec"]["cidrs"]
-        .items()
-        .starts_with(stored["spec"]["cidrs"].items())
-    {
+    let [had, has] = [stored, next].map(|cidr| cidr.get(ServiceCIDR::SPEC).cidrs().as_slice());
+    if !has.starts_with(had) {
         causes.immutable(
             "spec.cidrs",
             ", but for adding a range of the other family: create another ServiceCIDR",
@@ -74,7 +80,6 @@ fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
 }
 
 fn validate_address(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
     let name = &object.metadata.name;
     let canonical = name
         .parse::<IpAddr>()
@@ -85,5 +90,8 @@ fn validate_address(object: &Document, causes: &mut Causes) {
             format!("\"{name}\" is not an IP address in its canonical form, such as 192.0.2.1 or 2001:db8::1");
         causes.add("metadata.name", message);
     }
-    causes.required("spec.parentRef", &spec["parentRef"], &["resource", "name"]);
+
+    let parent = object.get(IPAddress::SPEC).parent_ref();
+    let required = [ParentReference::RESOURCE.name, ParentReference::NAME.name];
+    causes.required("spec.parentRef", parent.json(), &required);
 }

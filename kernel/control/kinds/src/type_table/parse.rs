@@ -18,7 +18,9 @@ pub fn parse(files: &[&'static str]) -> (Schema, Vec<String>) {
         .enumerate()
         .map(|(at, name)| (name, at))
         .collect();
-    let (mut types, mut wrong) = (Vec::<Type>::new(), Vec::new());
+
+    let mut types = Vec::<Type>::new();
+    let mut wrong = Vec::new();
     for line in lines() {
         let parsed = if line.starts_with(' ') {
             let field = parse_field(line.trim(), &by_name);
@@ -36,6 +38,7 @@ pub fn parse(files: &[&'static str]) -> (Schema, Vec<String>) {
             wrong.push(line.to_owned());
         }
     }
+
     for of in &mut types {
         of.fields.sort_by_key(|field| field.name);
     }
@@ -54,6 +57,7 @@ fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field
         Some(Some(key)) => ListMerge::Key(key),
         Some(None) => return None,
     };
+
     let mut field = Field {
         name: name.trim_end_matches('!'),
         required: name.ends_with('!'),
@@ -64,6 +68,7 @@ fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field
         support: Support::Honoured,
         constraints: Vec::new(),
     };
+
     for part in parts {
         if let Some(json) = part.strip_prefix("default: ") {
             field.default = Some(serde_json::from_str(json).ok()?);

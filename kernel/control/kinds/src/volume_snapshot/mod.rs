@@ -1,6 +1,12 @@
 //! VolumeSnapshots.
 use crate::{Causes, Document, FieldValue, Request, Strategy, volume};
-use sampan_api::{ApiError, Key, storage};
+use sampan_api::{
+    ApiError, Key, storage,
+    views::{
+        ObjectReference, PersistentVolumeSpec, VolumeSnapshot, VolumeSnapshotError, VolumeSnapshotSource,
+        VolumeSnapshotSpec,
+    },
+};
 use sampan_printers::columns::{AGE, NAME, standard};
 use sampan_state::Snapshot;
 
@@ -12,11 +18,19 @@ pub(crate) const SNAPSHOT: Strategy = Strategy {
     admit,
     columns: &[
         NAME,
-        standard("READYTOUSE", |o, _| (o["status"]["readyToUse"] == true).to_string()),
-        standard("SOURCEPVC", |o, _| {
-            o["spec"]["source"]["persistentVolumeClaimName"].text().to_owned()
+        standard("READYTOUSE", |o, _| {
+            (VolumeSnapshot::new(o).status().ready_to_use() == Some(true)).to_string()
         }),
-        standard("RESTORESIZE", |o, _| o["status"]["restoreSize"].text().to_owned()),
+        standard("SOURCEPVC", |o, _| {
+            VolumeSnapshot::new(o)
+                .spec()
+                .source()
+                .persistent_volume_claim_name()
+                .to_owned()
+        }),
+        standard("RESTORESIZE", |o, _| {
+            VolumeSnapshot::new(o).status().restore_size().text().to_owned()
+        }),
         AGE,
         volume::NODE,
     ],
@@ -24,17 +38,28 @@ pub(crate) const SNAPSHOT: Strategy = Strategy {
 };
 
 fn validate(object: &Document, causes: &mut Causes) {
-    let (source, fields) = (
-        &object["spec"]["source"],
-        ["persistentVolumeClaimName", "volumeSnapshotContentName"],
-    );
-    if source.is_null() {
+    let spec = object.get(VolumeSnapshot::SPEC);
+    let source = spec.source();
+    if !source.is_set() {
         causes.add("spec.source", "required");
     }
-    for field in fields.into_iter().filter(|field| !source[field].is_null()) {
-        causes.name(format_args!("spec.source.{field}"), source[field].text());
+
+    for (field, name) in [
+        (
+            VolumeSnapshotSource::PERSISTENT_VOLUME_CLAIM_NAME,
+            source.persistent_volume_claim_name(),
+        ),
+        (
+            VolumeSnapshotSource::VOLUME_SNAPSHOT_CONTENT_NAME,
+            source.volume_snapshot_content_name(),
+        ),
+    ] {
+        if source.has(field) {
+            causes.name(format_args!("spec.source.{field}"), name);
+        }
     }
-    if object["spec"]["volumeSnapshotClassName"] == "" {
+
+    if spec.json()[VolumeSnapshotSpec::VOLUME_SNAPSHOT_CLASS_NAME] == "" {
         causes.add("spec.volumeSnapshotClassName", "may not be empty: leave it out");
     }
 }
@@ -44,7 +69,7 @@ fn validate(object: &Document, causes: &mut Causes) {
 fn keep_status(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     if let Some(stored) = request.stored
         && stored.metadata.labels.contains_key(storage::NODE_LABEL)
-        && !next["status"]["error"]["time"].is_null()
+        && next.get(VolumeSnapshot::STATUS).error().has(VolumeSnapshotError::TIME)
     {
         next.take_from(stored, "status");
     }
@@ -60,8 +85,9 @@ fn prepare_creation(snapshot: &mut Document) {
 
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     let Some(stored) = request.stored else { return Ok(()) };
-    let mut causes = volume::changes(stored, next, &["spec.source"], &[]);
+    let mut causes = volume::changes(stored, next, &[VolumeSnapshotSpec::SOURCE.name], &[]);
     volume::keep_node(stored, next, &mut causes);
+
     if data_source(stored) != data_source(next) && !names_own_volume(next, request.state) {
         let message =
             "only the volume of the snapshot's claim, on its node, can be the source: leave this to the cluster";
@@ -83,10 +109,13 @@ fn data_source(snapshot: &Document) -> [Option<&String>; 2] {
 fn names_own_volume(snapshot: &Document, state: &Snapshot) -> bool {
     let [name, node] = data_source(snapshot);
     let volume = name.and_then(|name| state.get(&Key::new(storage::VOLUMES, "", name)));
+    let source = snapshot.get(VolumeSnapshot::SPEC).source().json();
+
     volume.is_some_and(|volume| {
-        let claim = volume.field_value("spec")["claimRef"].take();
-        claim["namespace"] == snapshot.metadata.namespace
-            && claim["name"] == snapshot["spec"]["source"]["persistentVolumeClaimName"]
+        let spec = volume.field_value("spec");
+        let claim = PersistentVolumeSpec::new(&spec).claim_ref().json();
+        claim[ObjectReference::NAMESPACE] == snapshot.metadata.namespace
+            && claim[ObjectReference::NAME] == source[VolumeSnapshotSource::PERSISTENT_VOLUME_CLAIM_NAME]
             && node == volume.metadata.labels.get(storage::NODE_LABEL)
     })
 }
