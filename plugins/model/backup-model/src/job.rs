@@ -1,5 +1,9 @@
 //! The Jobs that run restic, and the reading of their outcome.
 use crate::POD_LABEL;
+use object_views::{
+    Condition, Container, ContainerState, ContainerStateTerminated, ContainerStatus, Job, Pod, PodSpec, PodStatus,
+    ResourceQuota, ResourceRequirements, SecurityContext,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -50,7 +54,8 @@ impl Repository {
             security = json!({"runAsUser": user, "runAsGroup": self.run_as_group.unwrap_or(user), "runAsNonRoot": true,
                 "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
         }
-        security["seccompProfile"] = json!({"type": "RuntimeDefault"});
+        security[SecurityContext::SECCOMP_PROFILE] = json!({"type": "RuntimeDefault"});
+
         let mut container = json!({
             "name": CONTAINER, "image": self.image, "command": shell(&format!("{PRELUDE}{script}"), arguments),
             "env": variables.map(|(name, value)| json!({"name": name, "value": literal(value)})),
@@ -58,7 +63,7 @@ impl Repository {
             "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
         });
         if self.resources.is_object() {
-            container["resources"] = self.resources.clone();
+            container[Container::RESOURCES] = self.resources.clone();
         }
         json!({"containers": [container], "volumes": [{"name": "tmp", "emptyDir": {}}],
             "automountServiceAccountToken": false, "enableServiceLinks": false})
@@ -69,19 +74,23 @@ impl Repository {
 pub fn mount(pod: &mut Value, claim: &str, read_only: bool) {
     let source = json!({"claimName": claim, "readOnly": read_only});
     push(
-        &mut pod["volumes"],
+        &mut pod[PodSpec::VOLUMES],
         json!({"name": "data", "persistentVolumeClaim": source}),
     );
     let mount = json!({"name": "data", "mountPath": DATA, "readOnly": read_only});
-    push(&mut pod["containers"][0]["volumeMounts"], mount);
+    push(&mut container(pod)[Container::VOLUME_MOUNTS], mount);
 }
 
 /// Adds a variable to the result of [`Repository::pod`].
 pub fn set_variable(pod: &mut Value, name: &str, value: &str) {
     push(
-        &mut pod["containers"][0]["env"],
+        &mut container(pod)[Container::ENV],
         json!({"name": name, "value": literal(value)}),
     );
+}
+
+fn container(pod: &mut Value) -> &mut Value {
+    &mut pod[PodSpec::CONTAINERS][0]
 }
 
 fn push(list: &mut Value, item: Value) {
@@ -92,7 +101,7 @@ fn push(list: &mut Value, item: Value) {
 
 /// Lets a pod run on nodes with taints: a backup has to go where its volume is.
 pub fn tolerate_taints(pod: &mut Value) {
-    pod["tolerations"] = if pod["nodeName"].is_string() {
+    pod[PodSpec::TOLERATIONS] = if pod[PodSpec::NODE_NAME].is_string() {
         json!([{"operator": "Exists"}])
     } else {
         json!([{"operator": "Exists", "effect": "NoSchedule"}])
@@ -103,13 +112,17 @@ pub fn tolerate_taints(pod: &mut Value) {
 pub fn meet_quotas<'a>(pod: &mut Value, quotas: impl IntoIterator<Item = &'a Value>) {
     const AMOUNTS: [(&str, &str, &str); 2] = [("cpu", "10m", "500m"), ("memory", "32Mi", "512Mi")];
     for quota in quotas {
-        let counts = |name: &str| !quota["spec"]["hard"][name].is_null();
+        let hard = ResourceQuota::new(quota).spec().hard();
+        let counts = |name: &str| hard.get(name).is_some_and(|amount| !amount.is_null());
         for (resource, request, limit) in AMOUNTS {
             let needs_limit = counts(&format!("limits.{resource}"));
             let needs_request = needs_limit || counts(resource) || counts(&format!("requests.{resource}"));
-            for (list, amount, is_needed) in [("requests", request, needs_request), ("limits", limit, needs_limit)] {
-                if is_needed && pod["containers"][0]["resources"][list][resource].is_null() {
-                    pod["containers"][0]["resources"][list][resource] = amount.into();
+            for (list, amount, is_needed) in [
+                (ResourceRequirements::REQUESTS, request, needs_request),
+                (ResourceRequirements::LIMITS, limit, needs_limit),
+            ] {
+                if is_needed && pod[PodSpec::CONTAINERS][0][Container::RESOURCES][list][resource].is_null() {
+                    container(pod)[Container::RESOURCES][list][resource] = amount.into();
                 }
             }
         }
@@ -129,8 +142,8 @@ pub fn literal(text: &str) -> String {
 
 /// Returns a Job that runs a pod once. `step` is the value of the pod's label.
 pub fn once(name: &str, step: &str, mut pod: Value) -> Value {
-    pod["restartPolicy"] = "Never".into();
-    pod["containers"][0]["terminationMessagePolicy"] = "FallbackToLogsOnError".into();
+    pod[PodSpec::RESTART_POLICY] = "Never".into();
+    container(&mut pod)[Container::TERMINATION_MESSAGE_POLICY] = "FallbackToLogsOnError".into();
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name},
         "spec": {"backoffLimit": 0, "template": {"metadata": {"labels": {POD_LABEL: step}}, "spec": pod}}})
 }
@@ -148,35 +161,38 @@ pub enum State {
 
 /// Returns the state of a Job. Its own container decides, since an injected sidecar may run for ever.
 pub fn state(job: &Value, pod: Option<&Value>) -> State {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let explained = |of: &Value| format!("{}: {}", text(&of["reason"]), text(&of["message"]));
-    let explained = |of: &Value| explained(of).trim_matches([':', ' ']).to_owned();
-    let status = pod.map_or(&Value::Null, |pod| &pod["status"]);
-    let mut containers = status["containerStatuses"].as_array().into_iter().flatten();
-    let own = containers.find(|container| container["name"] == CONTAINER);
-    let own = own.map_or(&Value::Null, |container| &container["state"]);
-    let failure = pod_model::conditions::find(&job["status"], "Failed").filter(|found| found["status"] == "True");
-    let unscheduled = pod_model::conditions::find(status, "PodScheduled").filter(|found| found["status"] == "False");
-    let end = &own["terminated"];
-    if end["exitCode"] == 0 {
-        State::Succeeded(text(&end["message"]))
-    } else if status["reason"].is_string() && status["phase"] == "Failed" {
-        State::Failed(explained(status))
-    } else if end.is_object() {
-        let words = last_words(&text(&end["message"]));
-        State::Failed(
-            format!("{words} ({}, exit code {})", text(&end["reason"]), end["exitCode"])
-                .trim()
-                .to_owned(),
-        )
+    let explained = |reason: &str, message: &str| format!("{reason}: {message}").trim_matches([':', ' ']).to_owned();
+    let condition = |status, kind| pod_model::conditions::find(status, kind).map(Condition::new);
+    let status = Pod::new(pod.unwrap_or(&Value::Null)).status();
+    let own = status
+        .container_statuses()
+        .iter()
+        .find(|container| container.name() == CONTAINER);
+    let own = own.map_or(ContainerState::new(&Value::Null), ContainerStatus::state);
+    let end = own.terminated();
+    let exit_code = &end.json()[ContainerStateTerminated::EXIT_CODE];
+    let failure = condition(Job::new(job).status().json(), "Failed").filter(|found| found.status() == "True");
+    let unscheduled = condition(status.json(), "PodScheduled").filter(|found| found.status() == "False");
+
+    if *exit_code == 0 {
+        State::Succeeded(end.message().to_owned())
+    } else if status.json()[PodStatus::REASON].is_string() && status.phase() == "Failed" {
+        State::Failed(explained(status.reason(), status.message()))
+    } else if end.json().is_object() {
+        let words = last_words(end.message());
+        let cause = format!("{words} ({}, exit code {exit_code})", end.reason());
+        State::Failed(cause.trim().to_owned())
     } else if let Some(failure) = failure {
-        State::Failed(format!("its pod has ended early ({})", explained(failure)))
-    } else if own["running"].is_object() {
+        let cause = explained(failure.reason(), failure.message());
+        State::Failed(format!("its pod has ended early ({cause})"))
+    } else if own.running().json().is_object() {
         State::Running
     } else if pod.is_none() {
         State::Waiting("the Job has no pod".to_owned())
+    } else if let Some(unscheduled) = unscheduled {
+        State::Waiting(explained(unscheduled.reason(), unscheduled.message()))
     } else {
-        State::Waiting(explained(unscheduled.unwrap_or(&own["waiting"])))
+        State::Waiting(explained(own.waiting().reason(), own.waiting().message()))
     }
 }
 

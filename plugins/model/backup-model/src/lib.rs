@@ -1,4 +1,6 @@
 //! The names and the Jobs on which `sampan volume backup`, `sampan volume restore` and the controller `volume-backup` agree.
+use object_views::ObjectMeta;
+
 pub mod job;
 pub mod memory;
 pub mod tags;
@@ -48,7 +50,7 @@ pub fn permit_name(uid: &str) -> String {
 /// Returns the spec of the BackupSchedule that stands for a ClusterBackupSchedule in a namespace.
 pub fn delegating_spec(cluster_schedule: &serde_json::Value) -> serde_json::Value {
     let metadata = &cluster_schedule["metadata"];
-    serde_json::json!({"clusterSchedule": metadata["name"], "clusterGeneration": metadata["generation"],
+    serde_json::json!({"clusterSchedule": metadata[ObjectMeta::NAME], "clusterGeneration": metadata[ObjectMeta::GENERATION],
         "schedule": cluster_schedule["spec"]["schedule"]})
 }
 

@@ -1,4 +1,5 @@
 //! The tags of a backup. They describe its claim, so that a restore needs nothing of the old cluster.
+use object_views::{ObjectMeta, PersistentVolumeClaim, PersistentVolumeClaimSpec};
 use serde_json::{Value, json};
 
 /// The tag with the uid of the claim. Retention applies only to the backups of one uid.
@@ -30,24 +31,27 @@ const ANNOTATIONS: [&str; 2] = ["meta.helm.sh/release-name", "meta.helm.sh/relea
 
 /// Returns the tags of a claim. restic splits a tag at commas, which only an annotation can have.
 pub fn of(claim: &Value) -> Vec<String> {
-    let (metadata, spec) = (&claim["metadata"], &claim["spec"]);
+    let claim = PersistentVolumeClaim::new(claim);
+    let metadata = claim.metadata();
+    let spec = claim.spec();
     let tag = |prefix: &str, value: &Value| {
-        Some(format!(
-            "{prefix}{}",
-            value.as_str().filter(|text| !text.contains(','))?
-        ))
+        let text = value.as_str().filter(|text| !text.contains(','))?;
+        Some(format!("{prefix}{text}"))
     };
-    let size = claim["status"]["capacity"].get("storage");
+
+    let size = claim.status().capacity().get("storage");
+    let size = size.unwrap_or(&spec.resources().requests().json()["storage"]);
     let mut tags = vec![
-        tag(CLAIM, &metadata["uid"]),
-        tag(SIZE, size.unwrap_or(&spec["resources"]["requests"]["storage"])),
-        tag(CLASS, &spec["storageClassName"]),
+        tag(CLAIM, &metadata.json()[ObjectMeta::UID]),
+        tag(SIZE, size),
+        tag(CLASS, &spec.json()[PersistentVolumeClaimSpec::STORAGE_CLASS_NAME]),
     ];
-    let modes = spec["accessModes"].as_array().into_iter().flatten();
-    tags.extend(modes.map(|mode| tag(MODE, mode)));
-    let labels = metadata["labels"].as_object().into_iter().flatten();
+    tags.extend(spec.access_modes().as_slice().iter().map(|mode| tag(MODE, mode)));
+
+    let labels = metadata.labels().json().as_object().into_iter().flatten();
     tags.extend(labels.map(|(key, value)| tag(&format!("{LABEL}{key}="), value)));
-    tags.extend(ANNOTATIONS.map(|key| tag(&format!("{ANNOTATION}{key}="), &metadata["annotations"][key])));
+    let annotations = metadata.annotations().json();
+    tags.extend(ANNOTATIONS.map(|key| tag(&format!("{ANNOTATION}{key}="), &annotations[key])));
     tags.into_iter().flatten().collect()
 }
 

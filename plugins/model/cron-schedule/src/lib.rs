@@ -108,10 +108,8 @@ impl Calendar {
         let Ok(date) = tz::UtcDateTime::from_timespec(day * DAY, 0) else {
             return false;
         };
-        let (of_month, of_week) = (
-            self.days.contains(date.month_day()),
-            self.weekdays.contains(date.week_day()),
-        );
+        let of_month = self.days.contains(date.month_day());
+        let of_week = self.weekdays.contains(date.week_day());
         let matches = if self.either_day {
             of_month || of_week
         } else {
@@ -127,7 +125,8 @@ impl Calendar {
         if !self.has_day(day) {
             return times;
         }
-        let (before, after) = (zone.offset((day - 1) * DAY), zone.offset((day + 2) * DAY));
+        let before = zone.offset((day - 1) * DAY);
+        let after = zone.offset((day + 2) * DAY);
         for hour in self.hours.iter() {
             for minute in self.minutes.iter() {
                 let local = day * DAY + hour * 3600 + minute * 60;

@@ -1,5 +1,6 @@
 //! The names and sums on which `sampan federation`, the controller `federation` and the worker agree.
 //! `kernel/cli/commands/src/federation/definitions.yaml` has the schemas of the kinds.
+use object_views::{Container, CronJob, Deployment, DeploymentSpec, JobTemplateSpec, ObjectMeta, PodSpec};
 use pod_model::{
     containers, pod_level,
     resources::{Peak, Resources},
@@ -84,7 +85,8 @@ pub fn resource_of<'a>(list: &'a Value, kind: &str) -> Option<&'a Value> {
 
 /// Returns the name of an object in the lists of a Work's `spec.objects`, as in `Deployment.apps/web`.
 pub fn object_id(manifest: &Value) -> String {
-    let (kind, name) = (text(&manifest["kind"]), text(&manifest["metadata"]["name"]));
+    let kind = text(&manifest["kind"]);
+    let name = metadata(manifest).name();
     match text(&manifest["apiVersion"]).split_once('/') {
         Some((group, _)) => format!("{kind}.{group}/{name}"),
         None => format!("{kind}/{name}"),
@@ -96,10 +98,25 @@ pub fn is_listed(spec: &Value, list: &str, id: &str) -> bool {
     items(&spec["objects"][list]).iter().any(|listed| listed == id)
 }
 
+/// Returns the metadata of an object of any kind.
+pub fn metadata(object: &Value) -> ObjectMeta<'_> {
+    ObjectMeta::new(&object["metadata"])
+}
+
+/// Returns the replicas in the spec of a workload; `None` if it has none.
+pub fn replicas(manifest: &Value) -> Option<u64> {
+    manifest[Deployment::SPEC][DeploymentSpec::REPLICAS].as_u64()
+}
+
 /// Returns the template of a workload's pods; null for other objects.
 pub fn pod_template(manifest: &Value) -> &Value {
-    let spec = &manifest["spec"];
-    &spec.pointer("/jobTemplate/spec").unwrap_or(spec)["template"]
+    let job = CronJob::new(manifest).spec().job_template();
+    let has_job = job.json().get(JobTemplateSpec::SPEC.name).is_some();
+    if has_job {
+        job.spec().template().json()
+    } else {
+        Deployment::new(manifest).spec().template().json()
+    }
 }
 
 pub fn is_workload(manifest: &Value) -> bool {
@@ -109,7 +126,7 @@ pub fn is_workload(manifest: &Value) -> bool {
 /// Returns whether an object has pods or data, so that its member leaves only once another member has it.
 pub fn needs_replacement(manifest: &Value) -> bool {
     let has_data = matches!(text(&manifest["kind"]), "StatefulSet" | "PersistentVolumeClaim");
-    has_data || (is_workload(manifest) && manifest["spec"]["replicas"] != 0)
+    has_data || (is_workload(manifest) && replicas(manifest) != Some(0))
 }
 
 /// Returns the items of a list; none if the value is not a list.
@@ -132,7 +149,9 @@ pub fn quantities(map: &Value) -> Resources {
 pub fn requests(spec: &Value) -> Resources {
     let mut peak = Peak::<Resources>::default();
     for (role, container) in containers::of_json(spec) {
-        let [requests, limits] = ["requests", "limits"].map(|name| quantities(&container["resources"][name]));
+        let own = Container::new(container).resources();
+        let requests = quantities(own.requests().json());
+        let limits = quantities(own.limits().json());
         let either = |request, limit| if request == 0 { limit } else { request };
         let amount = Resources {
             milli_cpu: either(requests.milli_cpu, limits.milli_cpu),
@@ -141,10 +160,12 @@ pub fn requests(spec: &Value) -> Resources {
         };
         peak.add(role, &amount);
     }
+
     let mut completed = spec.clone();
     pod_level::complete(&mut completed);
+    let of_pod = PodSpec::new(&completed).resources().requests();
     Resources {
         pods: 1,
-        ..peak.total().max(quantities(&completed["resources"]["requests"]))
+        ..peak.total().max(quantities(of_pod.json()))
     }
 }

@@ -88,7 +88,8 @@ fn requirement<Values: FromIterator<String>>(part: &str) -> Option<Requirement<V
         (key, Operator::In, trimmed([value]))
     } else if let Some(list) = part.strip_suffix(')') {
         let (head, values) = list.split_once('(')?;
-        let (head, values) = (head.trim(), trimmed(values.split(',')));
+        let head = head.trim();
+        let values = trimmed(values.split(','));
         match head.strip_suffix(" notin") {
             Some(key) => (key, Operator::NotIn, values),
             None => (head.strip_suffix(" in")?, Operator::In, values),

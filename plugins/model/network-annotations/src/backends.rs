@@ -7,6 +7,7 @@ use crate::{
     list,
     nginx::{Rules, Settings},
 };
+use object_views::{HTTPIngressPath, Ingress, IngressServiceBackend, IngressSpec, Service};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -112,11 +113,11 @@ impl<'a> ServiceName<'a> {
 
 /// Returns the names of the Services in the spec of an Ingress.
 pub fn services(spec: &Value) -> BTreeSet<&str> {
-    let rules = spec["rules"].as_array().into_iter().flatten();
-    let paths = rules.filter_map(|rule| rule["http"]["paths"].as_array()).flatten();
-    let backends = paths.map(|path| &path["backend"]).chain([&spec["defaultBackend"]]);
+    let spec = IngressSpec::new(spec);
+    let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
+    let backends = paths.map(HTTPIngressPath::backend).chain([spec.default_backend()]);
     backends
-        .filter_map(|backend| backend["service"]["name"].as_str())
+        .filter_map(|backend| backend.service().json()[IngressServiceBackend::NAME].as_str())
         .collect()
 }
 
@@ -128,10 +129,8 @@ pub type ListGrants<'a> = &'a dyn Fn(&str) -> Vec<Value>;
 
 /// Returns a message for each backend of an Ingress, and for its login, that leads by names to a Service without its consent.
 pub fn refusals(ingress: &Value, service: GetService<'_>, grants: ListGrants<'_>) -> Vec<String> {
-    let (namespace, spec) = (
-        ingress["metadata"]["namespace"].as_str().unwrap_or_default(),
-        &ingress["spec"],
-    );
+    let namespace = Ingress::new(ingress).metadata().namespace();
+    let spec = Ingress::new(ingress).spec().json();
     let of_backends = services(spec).into_iter().filter_map(|name| {
         let cause = refusal_of_name(namespace, &format!("{name}.{namespace}.svc"), service, grants)?;
         Some(format!(
@@ -149,18 +148,19 @@ pub fn refusals(ingress: &Value, service: GetService<'_>, grants: ListGrants<'_>
 
 /// Follows a name of DNS through ExternalName Services. Returns the cause and the remedy if one of them does not admit the last.
 pub fn refusal_of_name(from: &str, host: &str, service: GetService<'_>, grants: ListGrants<'_>) -> Option<String> {
-    let (mut from, mut host) = (from.to_owned(), host.to_owned());
+    let mut from = from.to_owned();
+    let mut host = host.to_owned();
     for _ in 0..=MAX_FOLLOWED {
         let named = ServiceName::parse(&host)?;
         let stored = service(named.namespace, named.name).unwrap_or_default();
-        let shared_with = stored["metadata"]["annotations"][SHARE_SERVICE].as_str();
+        let stored = Service::new(&stored);
+        let shared_with = stored.metadata().annotations().get(SHARE_SERVICE);
         if from != named.namespace && !named.admits(&from, shared_with, grants(named.namespace).iter()) {
             return Some(named.refusal(&from));
         }
-        (from, host) = (
-            named.namespace.to_owned(),
-            stored["spec"]["externalName"].as_str()?.to_owned(),
-        );
+
+        from = named.namespace.to_owned();
+        host = stored.spec().external_name().to_owned();
     }
     None
 }

@@ -10,13 +10,15 @@ pub type Problem = (&'static str, String);
 
 /// Returns the times at which a certificate begins, is due for a warning, and ends.
 fn times(description: &Value) -> Option<[u64; 3]> {
-    let (begins, ends) = (description["beginsMs"].as_u64()?, description["endsMs"].as_u64()?);
+    let begins = description["beginsMs"].as_u64()?;
+    let ends = description["endsMs"].as_u64()?;
     Some([begins, ends - WARNING_MS.min(ends.saturating_sub(begins) / 5), ends])
 }
 
 /// Returns the problem that the certificate in a Secret has at a time.
 pub fn of_time(secret: &str, description: &Value, now_ms: u64) -> Option<Problem> {
-    let ([begins, warns, ends], end) = (times(description)?, description["ends"].as_str()?);
+    let [begins, warns, ends] = times(description)?;
+    let end = description["ends"].as_str()?;
     let (reason, what) = match now_ms {
         now if now >= ends => (
             "CertificateExpired",

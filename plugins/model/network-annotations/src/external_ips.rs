@@ -1,6 +1,7 @@
 //! Decides which `externalIPs` the Services of a namespace may have. Such a Service gets what all pods and nodes send to that
 //! address, so an administrator must allow it.
 use crate::list;
+use object_views::ServiceSpec;
 use pod_model::cidr;
 use serde_json::Value;
 use std::{collections::BTreeSet, net::IpAddr};
@@ -14,9 +15,8 @@ pub fn refused<'a>(spec: &'a Value, allowed: &'a str) -> impl Iterator<Item = &'
         list(allowed)
             .any(|item| item.parse() == Ok(address) || cidr::parse(item).is_some_and(|range| range.contains(&address)))
     };
-    let all = spec["externalIPs"].as_array().into_iter().flatten();
-    all.filter_map(Value::as_str)
-        .filter(move |text| text.parse().is_ok_and(|address| !is_allowed(address)))
+    let all = ServiceSpec::new(spec).external_ips().iter();
+    all.filter(move |text| text.parse().is_ok_and(|address| !is_allowed(address)))
 }
 
 /// Returns the value of [`ALLOWED`] that also allows the addresses of these specs; `None` if the present one does.

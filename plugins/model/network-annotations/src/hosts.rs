@@ -144,7 +144,8 @@ impl Hosts {
             return BTreeSet::new();
         }
 
-        let (before, after) = (self.ingresses.remove(id), claims.map(Rc::new));
+        let before = self.ingresses.remove(id);
+        let after = claims.map(Rc::new);
         before.iter().for_each(|claims| self.remove(claims));
         after.iter().for_each(|claims| self.insert(claims));
 
@@ -253,7 +254,8 @@ impl Hosts {
 
         let with_rules = next.hosts.iter().filter(|(_, usage)| **usage == Use::Rules);
         let changed = with_rules.filter_map(|(host, _)| {
-            let (owner, own) = (self.oldest(host)?, next.since(host));
+            let owner = self.oldest(host)?;
+            let own = next.since(host);
             let since = if owner.id.namespace == next.id.namespace {
                 own.min(owner.since(host))
             } else {
@@ -282,7 +284,8 @@ impl Hosts {
     /// # Errors
     /// A message, if the Ingress would not get such a host, or would take one from another namespace because it is older.
     pub fn check(mut self, next: Claims) -> Result<(), String> {
-        let (id, mut kept) = (next.id.clone(), next.clone());
+        let id = next.id.clone();
+        let mut kept = next.clone();
         let stored = self.ingresses.get(&id);
         kept.hosts
             .retain(|host, usage| stored.and_then(|stored| stored.hosts.get(host)) >= Some(usage));
@@ -397,6 +400,7 @@ impl Hosts {
 }
 
 fn rank(claims: &Claims, host: &str) -> Rank {
-    let (is_ingress, shares_nothing) = (!claims.is_record(), claims.shared_with.is_empty());
+    let is_ingress = !claims.is_record();
+    let shares_nothing = claims.shared_with.is_empty();
     (claims.since(host), is_ingress, shares_nothing, claims.id.clone())
 }

@@ -1,6 +1,7 @@
 //! Annotations for ingress controllers. Restrictions are recognised by words in their names, since each controller has
 //! its own spelling and adds new ones.
 use crate::{Meaning, admits_all, has_any, is_off, is_within, list};
+use object_views::{HTTPIngressPath, IngressClassSpec, IngressSpec};
 use pod_model::well_known::{self, DEFAULT_INGRESS_CLASS as DEFAULT_CLASS};
 use serde_json::Value;
 use std::{
@@ -150,7 +151,7 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
 
 /// Returns whether this value of [`NGINX_SSL_REDIRECT`] redirects in Sampan, but not in ingress-nginx, which needs `spec.tls`.
 pub fn redirects_without_tls(value: &str, spec: &Value) -> bool {
-    !is_off(value) && spec["tls"].as_array().is_none_or(Vec::is_empty)
+    !is_off(value) && IngressSpec::new(spec).tls().is_empty()
 }
 
 /// Returns whether an annotation forbids plain HTTP. `spec.tls` does not matter: the certificate may be in another Ingress,
@@ -172,8 +173,8 @@ pub fn needs_https(key: &str, value: &str) -> bool {
 
 /// Returns whether a path of a rule was written as a wildcard or a regular expression, which Sampan compares as text.
 pub fn is_pattern(path: &Value) -> bool {
-    let text = |field: &str| path[field].as_str().unwrap_or_default();
-    has_operators(text("pathType"), text("path"))
+    let path = HTTPIngressPath::new(path);
+    has_operators(path.path_type().unwrap_or_default(), path.path())
 }
 
 /// As [`is_pattern`], for the type and the text of a path.
@@ -188,7 +189,9 @@ pub fn has_operators(path_type: &str, text: &str) -> bool {
 
 /// Returns whether a pattern has a `|` outside of all groups and classes. It may be invalid, so no parser reads it.
 fn has_outer_alternative(pattern: &str) -> bool {
-    let (mut letters, mut depth, mut is_in_class) = (pattern.chars(), 0, false);
+    let mut letters = pattern.chars();
+    let mut depth = 0;
+    let mut is_in_class = false;
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => _ = letters.next(),
@@ -316,11 +319,12 @@ impl fmt::Display for Route {
 /// Returns the routes in the spec of an Ingress.
 pub fn routes(spec: &Value) -> BTreeSet<Route> {
     let mut routes = BTreeSet::new();
-    for rule in spec["rules"].as_array().into_iter().flatten() {
-        for path in rule["http"]["paths"].as_array().into_iter().flatten() {
-            let (text, is_exact) = (path["path"].as_str().unwrap_or_default(), path["pathType"] == "Exact");
+    for rule in IngressSpec::new(spec).rules() {
+        for path in rule.http().paths() {
+            let text = path.path();
+            let is_exact = path.path_type() == Some("Exact");
             routes.insert(Route {
-                host: rule["host"].as_str().unwrap_or_default().to_owned(),
+                host: rule.host().to_owned(),
                 path: if is_exact {
                     text.to_owned()
                 } else {
@@ -346,7 +350,7 @@ impl Class {
     pub fn new<'a>(name: &str, spec: &Value, annotation: impl Fn(&str) -> Option<&'a str>, created_ms: u64) -> Self {
         Class {
             name: name.to_owned(),
-            is_ours: spec["controller"] == CONTROLLER,
+            is_ours: IngressClassSpec::new(spec).controller() == CONTROLLER,
             is_default: annotation(DEFAULT_CLASS) == Some("true"),
             created_ms,
         }
@@ -364,7 +368,7 @@ impl Class {
 
 /// Returns the class that an Ingress names in its spec, or else in the value of its annotation [`CLASS`].
 pub fn class_name<'a>(spec: &'a serde_json::Value, annotated: Option<&'a str>) -> Option<&'a str> {
-    let mut names = spec["ingressClassName"].as_str().into_iter().chain(annotated);
+    let mut names = IngressSpec::new(spec).ingress_class_name().into_iter().chain(annotated);
     names.find(|name| !name.is_empty())
 }
 

@@ -16,6 +16,7 @@ pub mod ingress;
 pub mod nginx;
 pub mod service;
 
+use object_views::ObjectMeta;
 use pod_model::cidr;
 use serde_json::Value;
 
@@ -31,7 +32,8 @@ pub enum Meaning {
 
 /// Returns the annotations of an object in JSON.
 pub fn of(object: &Value) -> impl Iterator<Item = (&str, &str)> {
-    let all = object["metadata"]["annotations"].as_object().into_iter().flatten();
+    let annotations = ObjectMeta::new(&object["metadata"]).annotations();
+    let all = annotations.json().as_object().into_iter().flatten();
     all.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)))
 }
 

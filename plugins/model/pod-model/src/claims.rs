@@ -9,6 +9,7 @@
 //! assert_eq!(locate("sampan-backup", "shop/data"), ("shop", "data"));
 //! assert_eq!(locate("tenant", "shop/data"), ("tenant", "shop/data"));
 //! ```
+use object_views::TypedObjectReference;
 use serde_json::Value;
 
 /// The namespace of the administrators' backups. Only its pods can name the claims of other namespaces.
@@ -23,6 +24,7 @@ pub fn locate<'a>(namespace: &'a str, claim_name: &'a str) -> (&'a str, &'a str)
 
 /// Returns whether a claim's data source needs a volume populator: provisioners copy only claims and VolumeSnapshots.
 pub fn needs_populator(source: &Value) -> bool {
-    let group = source["apiGroup"].as_str().unwrap_or_default();
-    !group.is_empty() && (group != "snapshot.storage.k8s.io" || source["kind"] != "VolumeSnapshot")
+    let source = TypedObjectReference::new(source);
+    let group = source.api_group().unwrap_or_default();
+    !group.is_empty() && (group != "snapshot.storage.k8s.io" || source.kind() != "VolumeSnapshot")
 }

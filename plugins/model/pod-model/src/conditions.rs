@@ -8,24 +8,26 @@
 //! assert!(conditions::is_true(&status, "Ready"));
 //! assert_eq!(conditions::find(&status, "PodScheduled"), None);
 //! ```
+use object_views::{Condition, PodStatus};
 use serde_json::Value;
 
 /// The condition of a deleted pod that is still there after its grace period, and no longer counts towards quotas.
 pub const OVERDUE: &str = "TerminationOverdue";
 
 pub fn all(status: &Value) -> &[Value] {
-    status["conditions"].as_array().map_or(&[], Vec::as_slice)
+    // The statuses of all kinds have their conditions in the same field.
+    PodStatus::new(status).conditions().as_slice()
 }
 
 /// Returns the first condition of a type.
 pub fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
-    all(status).iter().find(|condition| condition["type"] == kind)
+    all(status).iter().find(|condition| condition[Condition::TYPE] == kind)
 }
 
 /// Returns whether any condition of a type is `True`.
 pub fn is_true(status: &Value, kind: &str) -> bool {
     let mut conditions = all(status).iter();
-    conditions.any(|condition| condition["type"] == kind && condition["status"] == "True")
+    conditions.any(|condition| condition[Condition::TYPE] == kind && condition[Condition::STATUS] == "True")
 }
 
 /// Returns the conditions of other types, followed by `condition`.
@@ -39,7 +41,9 @@ pub fn is_true(status: &Value, kind: &str) -> bool {
 /// assert_eq!(all, [json!({"type": "Ready"}), scheduled]);
 /// ```
 pub fn with_last(status: &Value, condition: Value) -> Vec<Value> {
-    let others = all(status).iter().filter(|other| other["type"] != condition["type"]);
+    let others = all(status)
+        .iter()
+        .filter(|other| other[Condition::TYPE] != condition[Condition::TYPE]);
     let mut conditions: Vec<Value> = others.cloned().collect();
     conditions.push(condition);
     conditions
@@ -59,13 +63,21 @@ pub fn with_last(status: &Value, condition: Value) -> Vec<Value> {
 /// assert_eq!(all, [ready("False", "2026-03-01T14:00:00Z")]);
 /// ```
 pub fn set(conditions: &mut Vec<Value>, mut condition: Value) -> bool {
-    let Some(known) = conditions.iter_mut().find(|known| known["type"] == condition["type"]) else {
+    let Some(known) = conditions
+        .iter_mut()
+        .find(|known| known[Condition::TYPE] == condition[Condition::TYPE])
+    else {
         conditions.push(condition);
         return true;
     };
-    if known["status"] == condition["status"] && known["lastTransitionTime"].is_string() {
-        condition["lastTransitionTime"] = known["lastTransitionTime"].clone();
+
+    let since = Condition::new(known).last_transition_time();
+    if known[Condition::STATUS] == condition[Condition::STATUS]
+        && let Some(since) = since
+    {
+        condition[Condition::LAST_TRANSITION_TIME] = since.into();
     }
+
     let has_changed = *known != condition;
     *known = condition;
     has_changed
@@ -76,7 +88,6 @@ pub const SCHEDULED_BY: &str = "scheduled by ";
 
 /// Returns the digest of the scheduler's plugin that a pod's status names.
 pub fn scheduled_by(status: &Value) -> Option<&str> {
-    find(status, "PodScheduled")?["message"]
-        .as_str()?
-        .strip_prefix(SCHEDULED_BY)
+    let scheduled = Condition::new(find(status, "PodScheduled")?);
+    scheduled.message().strip_prefix(SCHEDULED_BY)
 }

@@ -13,6 +13,7 @@
 //! let names: Vec<_> = containers::long_running(&spec).map(|container| &container["name"]).collect();
 //! assert_eq!(names, ["web", "proxy"]);
 //! ```
+use object_views::{Container, PodSpec};
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub fn is_sidecar(restart_policy: Option<&str>) -> bool {
 
 /// As [`is_sidecar`], for an init container in JSON.
 pub fn is_json_sidecar(init: &Value) -> bool {
-    is_sidecar(init["restartPolicy"].as_str())
+    is_sidecar(Container::new(init).restart_policy())
 }
 
 /// Returns the main containers and then the init containers, each with its role.
@@ -54,10 +55,12 @@ pub fn with_roles<'a, C: 'a>(
 
 /// As [`with_roles`], for a pod's spec.
 pub fn of_json(spec: &Value) -> impl Iterator<Item = (Role, &Value)> {
-    let list = |field: &str| spec[field].as_array().into_iter().flatten();
-    with_roles(list("containers"), list("initContainers"), |init| {
-        init["restartPolicy"].as_str()
-    })
+    let spec = PodSpec::new(spec);
+    with_roles(
+        spec.containers().as_slice(),
+        spec.init_containers().as_slice(),
+        |init| Container::new(init).restart_policy(),
+    )
 }
 
 /// Returns the main containers and then the sidecars of a pod's spec.

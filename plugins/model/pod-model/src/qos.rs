@@ -32,7 +32,8 @@ impl QosClass {
         containers: impl IntoIterator<Item = C>,
         amount: impl Fn(C, &str, &str) -> Option<i128>,
     ) -> Self {
-        let (mut has_any, mut is_guaranteed) = (false, true);
+        let mut has_any = false;
+        let mut is_guaranteed = true;
         for container in containers {
             for name in ["cpu", "memory"] {
                 let limit = amount(container, "limits", name).unwrap_or(0);
@@ -41,6 +42,7 @@ impl QosClass {
                 is_guaranteed &= limit > 0 && request == limit;
             }
         }
+
         match (has_any, is_guaranteed) {
             (false, _) => QosClass::BestEffort,
             (true, false) => QosClass::Burstable,
@@ -50,7 +52,7 @@ impl QosClass {
 
     /// Returns the class of a pod's spec. An invalid quantity counts as absent.
     pub fn of_json(spec: &Value) -> Self {
-        let amount = |of: &Value, list: &str, name: &str| match &of["resources"][list][name] {
+        let amount = |of: &Value, list: &str, name: &str| match &pod_level::amounts(of, list)[name] {
             Value::String(text) => quantity::wide_millis(text).ok(),
             Value::Number(number) => quantity::wide_millis(&number.to_string()).ok(),
             _ => None,

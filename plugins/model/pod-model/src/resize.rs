@@ -1,5 +1,6 @@
 //! The requests of a pod whose resize is not complete.
-use crate::pod_level::amount;
+use crate::pod_level::{REQUESTS, amount, amounts};
+use object_views::{Container, ContainerStatus, PodSpec, PodStatus};
 use serde_json::Value;
 
 /// Raises the requests of a spec to those that still apply by its status, and returns whether there were any.
@@ -14,13 +15,20 @@ use serde_json::Value;
 /// ```
 pub fn include_applied(spec: &mut Value, status: &Value) -> bool {
     let mut is_raised = raise(spec, status);
+
+    let status = PodStatus::new(status);
     for (list, statuses) in [
-        ("containers", "containerStatuses"),
-        ("initContainers", "initContainerStatuses"),
+        (PodSpec::CONTAINERS, status.container_statuses()),
+        (PodSpec::INIT_CONTAINERS, status.init_container_statuses()),
     ] {
-        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            let mut statuses = status[statuses].as_array().into_iter().flatten();
-            if let Some(applied) = statuses.find(|one| one["name"] == container["name"]) {
+        for container in spec
+            .get_mut(list.name)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+        {
+            let mut statuses = statuses.as_slice().iter();
+            if let Some(applied) = statuses.find(|one| one[ContainerStatus::NAME] == container[Container::NAME]) {
                 is_raised |= raise(container, applied);
             }
         }
@@ -31,8 +39,8 @@ pub fn include_applied(spec: &mut Value, status: &Value) -> bool {
 fn raise(wanted: &mut Value, applied: &Value) -> bool {
     let mut is_raised = false;
     for name in ["cpu", "memory"] {
-        if amount(wanted, "requests", name).is_some_and(|own| amount(applied, "requests", name) > Some(own)) {
-            wanted["resources"]["requests"][name] = applied["resources"]["requests"][name].clone();
+        if amount(wanted, REQUESTS, name).is_some_and(|own| amount(applied, REQUESTS, name) > Some(own)) {
+            wanted[Container::RESOURCES][REQUESTS][name] = amounts(applied, REQUESTS)[name].clone();
             is_raised = true;
         }
     }

@@ -1,6 +1,7 @@
 //! Matches tolerations against taints.
 //!
 //! Source: `ToleratesTaint` in <https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/api/core/v1/toleration.go>
+use object_views::Taint;
 use serde_json::Value;
 
 /// A toleration over texts, or over the symbols of the scheduler's contract. `None` matches everything.
@@ -55,7 +56,9 @@ impl<'a> Toleration<&'a str> {
 /// assert!(!tolerates(&json!({"key": "dedicated"}), &taint));
 /// ```
 pub fn tolerates(toleration: &Value, taint: &Value) -> bool {
-    let [key, value, effect] = ["key", "value", "effect"].map(|field| taint[field].as_str().unwrap_or_default());
-    let fields = ["key", "operator", "value", "effect"].map(|field| toleration[field].as_str());
-    Toleration::parse(fields).is_some_and(|toleration| toleration.tolerates(key, value, effect))
+    let own = object_views::Toleration::new(toleration);
+    let taint = Taint::new(taint);
+
+    let fields = [own.key(), own.operator(), own.value(), own.effect()].map(Some);
+    Toleration::parse(fields).is_some_and(|own| own.tolerates(taint.key(), taint.value(), taint.effect()))
 }

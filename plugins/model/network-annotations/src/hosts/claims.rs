@@ -1,6 +1,7 @@
 //! The hosts that one Ingress asks for, and those with whom it shares them.
 use super::{HELD_SINCE, RELEASE_HOSTS, SHARE_HOSTS};
 use crate::{ingress::literal_prefix, list};
+use object_views::{HTTPIngressPath, Ingress, IngressSpec, IngressTLS, ObjectMeta};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -102,15 +103,17 @@ impl Claims {
 
     /// Reads an Ingress in JSON.
     pub fn of(ingress: &Value) -> Self {
-        Self::of_metadata(&ingress["metadata"]).with_spec(&ingress["spec"])
+        let ingress = Ingress::new(ingress);
+        Self::of_metadata(ingress.metadata()).with_spec(ingress.spec().json())
     }
 
     /// Reads a Certificate of cert-manager, whose solver has an Ingress only during a challenge.
     pub fn of_certificate(certificate: &Value) -> Self {
-        let (mut claims, spec) = (Self::of_metadata(&certificate["metadata"]), &certificate["spec"]);
+        let mut claims = Self::of_metadata(ObjectMeta::new(&certificate["metadata"]));
         // No Ingress has such a name.
         claims.id.name.insert_str(0, "certificate/");
 
+        let spec = &certificate["spec"];
         let names = items(&spec["dnsNames"]).chain([&spec["commonName"]]).map(text);
         // A wildcard is proved by DNS.
         for host in names.filter(|host| !host.starts_with('*')) {
@@ -119,22 +122,23 @@ impl Claims {
         claims
     }
 
-    fn of_metadata(metadata: &Value) -> Self {
-        let id = Id::new(text(&metadata["namespace"]), text(&metadata["name"]));
-        let shared_with = metadata["annotations"][SHARE_HOSTS].as_str();
-        let held_since = metadata["annotations"][HELD_SINCE].as_str();
-        Claims::new(id, text(&metadata["creationTimestamp"]), shared_with).held(held_since)
+    fn of_metadata(metadata: ObjectMeta<'_>) -> Self {
+        let id = Id::new(metadata.namespace(), metadata.name());
+        let created = metadata.creation_timestamp().unwrap_or_default();
+        let annotations = metadata.annotations();
+        Claims::new(id, created, annotations.get(SHARE_HOSTS)).held(annotations.get(HELD_SINCE))
     }
 
     /// Adds the hosts of a spec in JSON.
     #[must_use]
     pub fn with_spec(mut self, spec: &Value) -> Self {
-        for rule in items(&spec["rules"]) {
-            let paths = items(&rule["http"]["paths"]).map(|path| text(&path["path"]));
-            self.add_rule(text(&rule["host"]), paths, spec["defaultBackend"].is_object());
+        let spec = IngressSpec::new(spec);
+        for rule in spec.rules() {
+            let paths = rule.http().paths().iter().map(HTTPIngressPath::path);
+            self.add_rule(rule.host(), paths, spec.default_backend().json().is_object());
         }
-        for host in items(&spec["tls"]).flat_map(|entry| items(&entry["hosts"])) {
-            self.add(text(host), Use::Certificate);
+        for host in spec.tls().iter().flat_map(IngressTLS::hosts) {
+            self.add(host, Use::Certificate);
         }
         self
     }

@@ -51,7 +51,8 @@ pub(super) struct Item<'a> {
 pub(super) fn text_of(mut items: Vec<Item<'_>>) -> String {
     items.sort_unstable();
 
-    let (mut texts, mut room) = (Vec::new(), MAX_RECORD);
+    let mut texts = Vec::new();
+    let mut room = MAX_RECORD;
     for item in items {
         let mut text = format!("{}={}", item.host, item.since);
         text.extend(item.guests.into_iter().flat_map(|guest| [" ", guest]));

@@ -2,6 +2,7 @@
 //! <https://kubernetes.github.io/ingress-nginx/user-guide/nginx-configuration/configmap/>.
 use super::PREFIX;
 use crate::{Meaning, has_any, ingress, is_off};
+use object_views::IngressClassSpec;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ pub fn is_of_controller(name: &str, labels: &BTreeMap<String, String>) -> bool {
 
 /// Returns whether an IngressClass gives Sampan the Ingresses that were written for ingress-nginx.
 pub fn is_replacing_class(name: &str, spec: &Value) -> bool {
-    name.contains("nginx") && spec["controller"] == ingress::CONTROLLER
+    name.contains("nginx") && IngressClassSpec::new(spec).controller() == ingress::CONTROLLER
 }
 
 pub fn is_inherited(key: &str) -> bool {

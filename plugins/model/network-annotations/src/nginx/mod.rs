@@ -19,6 +19,7 @@ pub use options::{
 pub use traffic::{Affinity, BackendTls, Canary, Cors, Redirect, Rewrite, Upstream};
 pub use values::{Range, Url, path_regex, regex};
 
+use object_views::{IngressRule, IngressSpec};
 use reader::Reader;
 
 pub const PREFIX: &str = "nginx.ingress.kubernetes.io/";
@@ -73,12 +74,11 @@ pub struct Rules<'a> {
 impl<'a> Rules<'a> {
     /// Reads a spec in JSON.
     pub fn of(namespace: &'a str, spec: &'a serde_json::Value) -> Self {
-        let rules = || spec["rules"].as_array().into_iter().flatten();
-        let paths = rules().filter_map(|rule| rule["http"]["paths"].as_array()).flatten();
+        let rules = IngressSpec::new(spec).rules();
         Rules {
             namespace,
-            hosts: rules().map(|rule| rule["host"].as_str().unwrap_or_default()).collect(),
-            paths: paths.count(),
+            hosts: rules.iter().map(IngressRule::host).collect(),
+            paths: rules.iter().map(|rule| rule.http().paths().len()).sum(),
         }
     }
 

@@ -43,7 +43,8 @@ pub struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub fn new(annotations: impl Iterator<Item = (&'a str, &'a str)>, rules: &'a Rules<'a>) -> Self {
-        let (mut unread, mut others) = (BTreeMap::new(), BTreeMap::new());
+        let mut unread = BTreeMap::new();
+        let mut others = BTreeMap::new();
         for (key, value) in annotations {
             match key.strip_prefix(PREFIX) {
                 Some(name) => unread.insert(name, value.trim()),
