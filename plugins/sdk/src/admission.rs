@@ -6,6 +6,7 @@
 //!
 //! ```
 //! use sampan_sdk::admission::{Admission, Description, Request, Rule, Verdict, description, writes};
+//! use sampan_sdk::views::DeploymentSpec;
 //!
 //! /// Refuses Deployments with one replica.
 //! #[derive(Default)]
@@ -19,7 +20,8 @@
 //!         vec![writes(&["deployments.apps"])]
 //!     }
 //!     fn validate(&self, request: &Request) -> Verdict {
-//!         let replicas = request.object.at(&["spec", "replicas"]);
+//!         let spec = request.object.at(&["spec"]);
+//!         let replicas = DeploymentSpec::new(&spec).replicas();
 //!         if replicas == 1 { Verdict::deny("use two replicas or more") } else { Verdict::allow() }
 //!     }
 //! }
@@ -48,7 +50,7 @@ pub use world_admission_02 as additions;
 
 pub use contract::{Operation, Rule};
 
-use crate::Value;
+use crate::{Value, metadata_of};
 use bindings::sampan::admission::types as contract;
 use std::collections::BTreeMap;
 
@@ -200,7 +202,7 @@ impl Request {
             resource: resource.to_owned(),
             subresource: String::new(),
             namespace: "default".to_owned(),
-            name: object["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+            name: metadata_of(&object).name().to_owned(),
             namespace_labels: BTreeMap::new(),
             user: "tester".to_owned(),
             groups: Vec::new(),

@@ -167,7 +167,8 @@ impl Range {
     /// Returns the free addresses, starting after the last one that was assigned and wrapping around. So an address is
     /// reused as late as possible.
     pub fn free(&self) -> impl Iterator<Item = Ipv4Addr> + '_ {
-        let (base, size) = (u64::from(self.base), self.size());
+        let base = u64::from(self.base);
+        let size = self.size();
         let after = u64::from(self.last.wrapping_sub(self.base));
         let around = (1..=size).map(move |step| base + (after + step) % size);
         let addresses = around.filter_map(|address| u32::try_from(address).ok());

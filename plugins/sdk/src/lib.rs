@@ -25,6 +25,16 @@
 //! use sampan_sdk::testing::{cluster, node, pod};
 //! assert_eq!(cluster::<First>([node("a"), node("b")]).place(&pod()).unwrap(), "a");
 //! ```
+//!
+//! # Views
+//! Objects are JSON. Read those of built-in kinds through the [`views`], so that a misspelt field does not compile.
+//!
+//! ```
+//! use sampan_sdk::{serde_json::json, views::Pod};
+//!
+//! let json = json!({"spec": {"nodeName": "a"}});
+//! assert_eq!(Pod::new(&json).spec().node_name(), "a");
+//! ```
 #[cfg(feature = "admission")]
 pub mod admission;
 mod config;
@@ -58,7 +68,7 @@ pub mod time;
 mod watched;
 
 pub use config::check_keys;
-pub use json::items;
+pub use json::{items, metadata_of};
 pub use object_views as views;
 pub use pod_model;
 pub use serde_json::{self, Value};

@@ -219,6 +219,7 @@ impl<P: Policy> Planner<P> {
             .chain(wanted.keys())
             .filter(differs);
         let changed: BTreeSet<EntryKey<P>> = changed.cloned().collect();
+
         for entry in &changed {
             if !before.contains_key(entry) {
                 before.insert(entry.clone(), self.entry(entry).cloned());
@@ -235,6 +236,7 @@ impl<P: Policy> Planner<P> {
                 self.claims.remove(&entry);
             }
         }
+
         if wanted.is_empty() {
             self.desired.remove(&key);
         } else {

@@ -71,7 +71,8 @@ pub trait Driver: Default + 'static {
     /// Returns the layout of a new volume that begins as a copy: the call `clone`. By default it is that of an empty one.
     fn create_from(&self, request: &Request, source: &Layout) -> Result<Layout, String> {
         let layout = self.create(request)?;
-        let (from, to) = (&image(source)?.file_system, &image(&layout)?.file_system);
+        let from = &image(source)?.file_system;
+        let to = &image(&layout)?.file_system;
         if from != to {
             return Err(format!(
                 "the source has {from} and the class {to}: use the class of the source"

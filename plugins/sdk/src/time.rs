@@ -14,13 +14,16 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Formats milliseconds of Unix time as `2026-03-01T12:00:00Z`.
 pub fn format(now_ms: u64) -> String {
-    let (days, rest) = (now_ms / DAY_MS, now_ms % DAY_MS / 1000);
+    let days = now_ms / DAY_MS;
+    let rest = now_ms % DAY_MS / 1000;
     let z = days + 719_468;
-    let (era, doe) = (z / 146_097, z % 146_097);
+    let era = z / 146_097;
+    let doe = z % 146_097;
     let yoe = (doe - doe / 1460 + doe / 36_524 - doe / 146_096) / 365;
     let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
     let mp = (5 * doy + 2) / 153;
-    let (day, month) = (doy - (153 * mp + 2) / 5 + 1, if mp < 10 { mp + 3 } else { mp - 9 });
+    let day = doy - (153 * mp + 2) / 5 + 1;
+    let month = if mp < 10 { mp + 3 } else { mp - 9 };
     let year = yoe + era * 400 + u64::from(month <= 2);
     format!(
         "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
@@ -36,12 +39,15 @@ pub fn parse(text: &str) -> Option<u64> {
     if !text.is_ascii() || text.len() < 20 || !text.ends_with('Z') {
         return None;
     }
-    let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
+    let year = number(0, 4)?;
+    let month = number(5, 7)?;
+    let day = number(8, 10)?;
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) || year < 1970 {
         return None;
     }
     let y = year - u64::from(month <= 2);
-    let (era, yoe) = (y / 400, y % 400);
+    let era = y / 400;
+    let yoe = y % 400;
     let doy = (153 * (if month > 2 { month - 3 } else { month + 9 }) + 2) / 5 + day - 1;
     let doe = yoe * 365 + yoe / 4 - yoe / 100 + doy;
     let days = (era * 146_097 + doe).checked_sub(719_468)?;

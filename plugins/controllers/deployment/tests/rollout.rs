@@ -158,7 +158,7 @@ fn a_rolling_update_keeps_its_promises_at_every_step() {
                 let asked: i64 = world
                     .list("replicasets.apps")
                     .iter()
-                    .map(|set| set.spec_number("/replicas", 0))
+                    .map(|set| set.spec()["replicas"].as_i64().unwrap_or(0))
                     .sum();
                 assert!(asked <= most, "{asked} pods are asked for, seed {seed}");
                 assert!(world.ready() >= least, "{} ready, seed {seed}", world.ready());

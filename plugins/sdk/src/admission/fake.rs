@@ -36,6 +36,7 @@ impl FakeReview {
 /// The functions that a server provides to a component.
 pub(crate) mod host {
     use super::{INSTALLED, REVISION, Value};
+    use crate::metadata_of;
     use world_admission_02::sampan::admission::cluster::{Kind, Query, ReadError};
 
     /// Returns Kubernetes' AdmissionRequest in JSON.
@@ -77,9 +78,12 @@ pub(crate) mod host {
     /// Returns objects in the order of their namespaces and names.
     pub fn list(kind: &Kind, query: &Query) -> Result<Vec<String>, ReadError> {
         let parse = |text| label_selector::parse::<Vec<String>>(text).map_err(invalid);
-        let (labels, fields) = (parse(&query.label_selector)?, parse(&query.field_selector)?);
+        let labels = parse(&query.label_selector)?;
+        let fields = parse(&query.field_selector)?;
         Ok(select(kind, |object| {
-            let labels = labels.iter().map(|one| (one, &object["metadata"]["labels"][&one.key]));
+            let labels = labels
+                .iter()
+                .map(|one| (one, &metadata_of(object).labels().json()[&one.key]));
             let field = |path: &str| path.split('.').fold(object, |value, name| &value[name]);
             let mut all = labels.chain(fields.iter().map(|one| (one, field(&one.key))));
             (query.namespace.is_empty() || query.namespace == place(object).0)
@@ -112,10 +116,8 @@ pub(crate) mod host {
     }
 
     fn place(object: &Value) -> (&str, &str) {
-        (
-            text(&object["metadata"]["namespace"]),
-            text(&object["metadata"]["name"]),
-        )
+        let metadata = metadata_of(object);
+        (metadata.namespace(), metadata.name())
     }
 
     fn text(value: &Value) -> &str {

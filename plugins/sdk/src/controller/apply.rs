@@ -79,8 +79,12 @@ use approximation::write_of;
 /// An apply without schemas: it replaces lists as a whole, fills in no defaults, and knows no other managers.
 #[cfg(not(target_arch = "wasm32"))]
 mod approximation {
-    use crate::controller::{Key, Plan, Snapshot, Write};
+    use crate::{
+        controller::{Key, Plan, Snapshot, Write},
+        metadata_of,
+    };
     use base64::prelude::{BASE64_STANDARD, Engine};
+    use object_views::{ObjectMeta, OwnerReference, Secret};
     use serde_json::{Map, Value, json};
 
     /// Built-in kinds without namespaces that operators create.
@@ -93,29 +97,42 @@ mod approximation {
     ];
 
     pub fn write_of(snapshot: &dyn Snapshot, manifest: &Value) -> Result<Option<Write>, String> {
-        let (key, mut manifest, mut plan) = (key_of(manifest)?, manifest.clone(), Plan::default());
-        let texts = manifest.as_object_mut().and_then(|fields| fields.remove("stringData"));
-        for (name, text) in texts.iter().filter_map(Value::as_object).flatten() {
-            manifest["data"][name] = BASE64_STANDARD.encode(text.as_str().unwrap_or_default()).into();
-        }
-        manifest["metadata"]["namespace"] = key.namespace.as_str().into();
-        let (fields, stored) = (field_names(&manifest), snapshot.get(&key));
-        let Some(stored) = stored else {
-            manifest["metadata"]["managedFields"] = json!([{ "fields": fields }]);
+        let key = key_of(manifest)?;
+        let mut manifest = manifest.clone();
+        encode_string_data(&mut manifest);
+        manifest["metadata"][ObjectMeta::NAMESPACE] = key.namespace.as_str().into();
+        let managed = json!([{ "fields": field_names(&manifest) }]);
+
+        let mut plan = Plan::default();
+        let Some(stored) = snapshot.get(&key) else {
+            manifest["metadata"][ObjectMeta::MANAGED_FIELDS] = managed;
             plan.create(&key.resource, &key.namespace, manifest);
             return Ok(plan.writes.pop());
         };
-        let mut owners = manifest["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-        if owners.any(|owner| owner["controller"] == true && owner["uid"].as_str() != stored.controller()) {
+
+        let is_other = |owner: OwnerReference<'_>| {
+            owner.controller() == Some(true) && owner.json()[OwnerReference::UID].as_str() != stored.controller()
+        };
+        if metadata_of(&manifest).owner_references().iter().any(is_other) {
             return Err(format!(
                 "{}/{} exists, and does not belong to this owner",
                 key.resource, key.name
             ));
         }
-        remove_dropped(&mut manifest, &stored.json["metadata"]["managedFields"][0]["fields"]);
-        manifest["metadata"]["managedFields"] = json!([{ "fields": fields }]);
+
+        remove_dropped(&mut manifest, &stored.metadata().managed_fields()[0]["fields"]);
+        manifest["metadata"][ObjectMeta::MANAGED_FIELDS] = managed;
         plan.patch(&stored, manifest);
         Ok(plan.writes.pop())
+    }
+
+    fn encode_string_data(manifest: &mut Value) {
+        let texts = manifest
+            .as_object_mut()
+            .and_then(|fields| fields.remove(Secret::STRING_DATA.name));
+        for (name, text) in texts.iter().filter_map(Value::as_object).flatten() {
+            manifest[Secret::DATA][name] = BASE64_STANDARD.encode(text.as_str().unwrap_or_default()).into();
+        }
     }
 
     fn key_of(manifest: &Value) -> Result<Key, String> {
@@ -123,17 +140,16 @@ mod approximation {
             let found = manifest.pointer(path).and_then(Value::as_str);
             found.ok_or_else(|| format!("the manifest has no {}", path[1..].replace('/', ".")))
         };
-        let (kind, group) = (text("/kind")?, text("/apiVersion")?.split_once('/'));
+        let kind = text("/kind")?;
+        let group = text("/apiVersion")?.split_once('/');
         let plural = resource_name::plural(kind);
         let resource = group.map_or(plural.clone(), |(group, _)| format!("{plural}.{group}"));
-        let namespace = text("/metadata/namespace")
-            .ok()
-            .filter(|_| !CLUSTER_SCOPED.contains(&kind));
-        Ok(Key::new(
-            &resource,
-            namespace.unwrap_or_default(),
-            text("/metadata/name")?,
-        ))
+        let namespace = if CLUSTER_SCOPED.contains(&kind) {
+            ""
+        } else {
+            metadata_of(manifest).namespace()
+        };
+        Ok(Key::new(&resource, namespace, text("/metadata/name")?))
     }
 
     /// Returns the tree of a value's field names.

@@ -69,12 +69,14 @@ impl Plan {
     pub fn set_condition(&mut self, object: &Object, condition: Condition<'_>, now_ms: u64) {
         let object = self.after_patches(object);
         let mut conditions = pod_model::conditions::all(object.status()).to_vec();
-        let condition = json!({
-            "type": condition.kind, "status": if condition.holds { "True" } else { "False" },
-            "reason": condition.reason, "message": condition.message,
-            "observedGeneration": object.generation(), "lastTransitionTime": crate::time::format(now_ms),
-        });
-        if pod_model::conditions::set(&mut conditions, condition) {
+        let condition = object_views::Condition::builder()
+            .type_(condition.kind)
+            .status(if condition.holds { "True" } else { "False" })
+            .reason(condition.reason)
+            .message(condition.message)
+            .observed_generation(object.generation())
+            .last_transition_time(crate::time::format(now_ms));
+        if pod_model::conditions::set(&mut conditions, condition.build()) {
             self.patch_status(&object, json!({ "conditions": Value::from(conditions) }));
         }
     }

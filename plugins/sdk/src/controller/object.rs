@@ -1,6 +1,6 @@
 //! Keys and objects as a controller reads them.
 use label_selector::Operator;
-use object_views::{ObjectMeta, OwnerReference};
+use object_views::{Condition, LabelSelector, ObjectMeta, OwnerReference, PodStatus};
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
@@ -43,14 +43,14 @@ impl Key {
 /// An object of the snapshot: Kubernetes' JSON, with accessors for the fields that controllers read most.
 ///
 /// ```
-/// use sampan_sdk::{controller::{Key, Object}, serde_json::json};
+/// use sampan_sdk::{controller::{Key, Object}, serde_json::json, views::PodSpec};
 ///
 /// let pod = Object::new(Key::new("pods", "shop", "web"), 7, json!({
 ///     "metadata": {"labels": {"app": "web"}, "ownerReferences": [{"uid": "u1", "controller": true}]},
 ///     "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
 /// }));
 /// assert_eq!((pod.name(), pod.controller()), ("web", Some("u1")));
-/// assert_eq!(pod.spec_number("/priority", 0), 0);
+/// assert_eq!(PodSpec::new(pod.spec()).restart_policy(), "Always");
 /// assert!(pod.has_condition("Ready", "True") && !pod.is_finished());
 /// assert!(pod.matches(&json!({"matchLabels": {"app": "web"}})));
 /// assert!(!pod.matches(&json!({})));
@@ -70,7 +70,7 @@ impl Object {
     }
 
     pub fn metadata(&self) -> ObjectMeta<'_> {
-        ObjectMeta::new(&self.json["metadata"])
+        crate::metadata_of(&self.json)
     }
 
     pub fn name(&self) -> &str {
@@ -113,10 +113,13 @@ impl Object {
 
     /// Returns the uid of the controlling owner.
     pub fn controller(&self) -> Option<&str> {
+        self.controller_ref().map(OwnerReference::uid)
+    }
+
+    /// Returns the reference to the controlling owner.
+    pub fn controller_ref(&self) -> Option<OwnerReference<'_>> {
         let mut owners = self.metadata().owner_references().iter();
-        owners
-            .find(|owner| owner.controller() == Some(true))
-            .map(OwnerReference::uid)
+        owners.find(|owner| owner.controller() == Some(true))
     }
 
     pub fn spec(&self) -> &Value {
@@ -125,11 +128,6 @@ impl Object {
 
     pub fn status(&self) -> &Value {
         &self.json["status"]
-    }
-
-    /// Returns the number at a JSON pointer within the spec, or `absent` if there is none.
-    pub fn spec_number(&self, pointer: &str, absent: i64) -> i64 {
-        self.spec().pointer(pointer).and_then(Value::as_i64).unwrap_or(absent)
     }
 
     /// Returns an owner reference to this object, with `controller: true`.
@@ -144,21 +142,25 @@ impl Object {
     /// object's name and namespace unless it has its own.
     pub fn owning(&self, mut manifest: Value) -> Value {
         let metadata = &mut manifest["metadata"];
-        for (field, own) in [("name", &self.key.name), ("namespace", &self.key.namespace)] {
+        for (field, own) in [
+            (ObjectMeta::NAME, &self.key.name),
+            (ObjectMeta::NAMESPACE, &self.key.namespace),
+        ] {
             if metadata[field].is_null() {
                 metadata[field] = own.as_str().into();
             }
         }
-        let mut owners = metadata["ownerReferences"].as_array().cloned().unwrap_or_default();
+
+        let mut owners = ObjectMeta::new(metadata).owner_references().as_slice().to_vec();
         owners.push(self.controller_owner_ref());
-        metadata["ownerReferences"] = owners.into();
+        metadata[ObjectMeta::OWNER_REFERENCES] = owners.into();
         manifest
     }
 
     /// Returns whether a condition of the status has the given status.
     pub fn has_condition(&self, kind: &str, status: &str) -> bool {
         self.condition(kind)
-            .is_some_and(|condition| condition["status"] == status)
+            .is_some_and(|condition| Condition::new(condition).status() == status)
     }
 
     pub fn condition(&self, kind: &str) -> Option<&Value> {
@@ -167,7 +169,7 @@ impl Object {
 
     /// Returns the phase of a pod; `Pending` if it has none yet.
     pub fn phase(&self) -> &str {
-        self.status()["phase"].as_str().unwrap_or("Pending")
+        self.status()[PodStatus::PHASE].as_str().unwrap_or("Pending")
     }
 
     /// Returns whether a pod has succeeded or failed.
@@ -179,16 +181,18 @@ impl Object {
     /// nothing.
     pub fn matches(&self, selector: &Value) -> bool {
         let labels = self.labels();
-        let equal = selector["matchLabels"].as_object().unwrap_or(&EMPTY);
-        let expressions = selector["matchExpressions"].as_array().map_or(&[][..], Vec::as_slice);
+        let selector = LabelSelector::new(selector);
+        let equal = selector.match_labels().json().as_object().unwrap_or(&EMPTY);
+        let expressions = selector.match_expressions();
         if equal.is_empty() && expressions.is_empty() {
             return false;
         }
+
         equal.iter().all(|(name, value)| labels.get(name) == Some(value))
             && expressions.iter().all(|expression| {
-                let value = expression["key"].as_str().and_then(|key| labels.get(key));
-                let is_listed = |value| expression["values"].as_array().is_some_and(|all| all.contains(value));
-                let operator = expression["operator"].as_str().and_then(Operator::from_name);
+                let value = labels.get(expression.key());
+                let is_listed = |value| expression.values().as_slice().contains(value);
+                let operator = Operator::from_name(expression.operator());
                 operator.is_some_and(|operator| operator.holds(value, is_listed))
             })
     }

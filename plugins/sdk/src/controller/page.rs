@@ -44,9 +44,9 @@ impl Page {
             return Page::default();
         };
         let object = |json: Value| {
-            let text = |field: &str| json["metadata"][field].as_str().unwrap_or_default();
-            let key = Key::new(&key.resource, text("namespace"), text("name"));
-            let revision = text("resourceVersion").parse().unwrap_or_default();
+            let metadata = crate::metadata_of(&json);
+            let key = Key::new(&key.resource, metadata.namespace(), metadata.name());
+            let revision = metadata.resource_version().parse().unwrap_or_default();
             Object::new(key, revision, json)
         };
         Page {

@@ -1,6 +1,7 @@
 //! Passwords: a controller generates one once, and finds it in its Secret from then on.
 use super::{Key, Snapshot};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use object_views::Secret;
 
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
@@ -26,17 +27,22 @@ impl dyn Snapshot + '_ {
     /// If the stored value is no text, or the controller may not read Secrets.
     pub fn password(&self, namespace: &str, secret: &str, key: &str) -> Result<String, String> {
         let stored = self.get(&Key::new("secrets", namespace, secret));
-        if let Some(encoded) = stored.as_ref().and_then(|secret| secret.json["data"][key].as_str()) {
+        if let Some(encoded) = stored
+            .as_ref()
+            .and_then(|secret| Secret::new(&secret.json).data().json()[key].as_str())
+        {
             let text = BASE64_STANDARD
                 .decode(encoded)
                 .ok()
                 .and_then(|bytes| String::from_utf8(bytes).ok());
             return text.ok_or_else(|| format!("the key {key} of the Secret {namespace}/{secret} holds no text"));
         }
+
         let bytes = secret_bytes(&format!("{namespace}/{secret}/{key}"));
         let (halves @ [_, _], _) = bytes.as_chunks::<16>() else {
             return Err("a password needs the grant read:secrets".to_owned());
         };
+
         // 16 characters take 95 of 128 bits, so the remainders have no measurable bias.
         let characters = |half: &[u8; 16]| {
             let number = u128::from_le_bytes(*half);

@@ -59,7 +59,7 @@ pub struct Plan {
 impl Plan {
     /// Creates an object in a namespace. Without `metadata.name` the kernel generates a name from `generateName`.
     pub fn create(&mut self, resource: &str, namespace: &str, json: Value) {
-        let name = json["metadata"]["name"].as_str().unwrap_or_default();
+        let name = crate::metadata_of(&json).name();
         let key = Key::new(resource, namespace, name);
         self.writes.push(Write {
             key,

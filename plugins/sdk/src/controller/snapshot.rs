@@ -1,5 +1,7 @@
 //! The state at one revision: the kernel's snapshot, or one in memory for tests.
 use super::{Key, LabelRequirement, Object, Operation, Plan, label_selector, plan::merge, read};
+use crate::metadata_of;
+use object_views::{ObjectMeta, OwnerReference, PodSpec};
 use serde_json::{Value, json};
 
 /// A filter for objects. An object must match every field that is set.
@@ -198,10 +200,10 @@ impl FakeSnapshot {
                 .iter()
                 .find(|(known, _)| *known == kind)
                 .map_or(kind, |(_, resource)| *resource);
-            let text = |field: &str| json["metadata"][field].as_str().unwrap_or_default();
-            let revision = text("resourceVersion").parse().unwrap_or(1);
+            let metadata = metadata_of(json);
+            let revision = metadata.resource_version().parse().unwrap_or(1);
             Object::new(
-                Key::new(resource, text("namespace"), text("name")),
+                Key::new(resource, metadata.namespace(), metadata.name()),
                 revision,
                 json.clone(),
             )
@@ -219,7 +221,7 @@ impl FakeSnapshot {
                         merge(&mut object.json, patch);
                         object.revision += 1;
                         if patch.get("spec").is_some() {
-                            object.json["metadata"]["generation"] = json!(object.generation() + 1);
+                            object.json["metadata"][ObjectMeta::GENERATION] = json!(object.generation() + 1);
                         }
                         let gone = object.is_deleting() && object.finalizers().is_empty();
                         if gone && object.key.resource != "pods" {
@@ -230,7 +232,7 @@ impl FakeSnapshot {
                 Operation::Delete => self.objects.retain_mut(|object| {
                     let deleted = object.key == write.key;
                     if deleted && !object.finalizers().is_empty() {
-                        object.json["metadata"]["deletionTimestamp"] = json!("2026-03-01T12:00:00Z");
+                        object.json["metadata"][ObjectMeta::DELETION_TIMESTAMP] = json!("2026-03-01T12:00:00Z");
                         return true;
                     }
                     !deleted
@@ -241,14 +243,12 @@ impl FakeSnapshot {
 
     fn create(&mut self, key: &Key, json: &Value) {
         self.given += 1;
-        let (mut key, mut json) = (key.clone(), json.clone());
+        let mut key = key.clone();
+        let mut json = json.clone();
         if key.name.is_empty() {
-            key.name = format!(
-                "{}{:05}",
-                json["metadata"]["generateName"].as_str().unwrap_or_default(),
-                self.given
-            );
+            key.name = format!("{}{:05}", metadata_of(&json).generate_name(), self.given);
         }
+
         let metadata = json!({"name": key.name, "namespace": key.namespace, "uid": format!("given-{}", self.given),
             "generation": 1, "creationTimestamp": "2026-03-01T12:00:00Z"});
         merge(&mut json["metadata"], &metadata);
@@ -297,10 +297,12 @@ impl Snapshot for FakeSnapshot {
 
     fn list(&self, query: &Query) -> Vec<Object> {
         let owned = |object: &&Object| {
-            query
-                .owner
-                .as_ref()
-                .is_none_or(|uid| object.owners().iter().any(|owner| owner["uid"] == uid.as_str()))
+            query.owner.as_ref().is_none_or(|uid| {
+                object
+                    .owners()
+                    .iter()
+                    .any(|owner| owner[OwnerReference::UID] == uid.as_str())
+            })
         };
         let mut found: Vec<Object> = self
             .objects
@@ -314,10 +316,9 @@ impl Snapshot for FakeSnapshot {
             })
             .filter(owned)
             .filter(|object| {
-                query
-                    .on_node
-                    .as_ref()
-                    .is_none_or(|node| object.key.resource == "pods" && object.spec()["nodeName"] == node.as_str())
+                query.on_node.as_ref().is_none_or(|node| {
+                    object.key.resource == "pods" && object.spec()[PodSpec::NODE_NAME] == node.as_str()
+                })
             })
             .filter(|object| meets(object, query))
             .map(|object| {

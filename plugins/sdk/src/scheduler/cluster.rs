@@ -177,13 +177,16 @@ impl<C: EventHandler> Cluster<C> {
         if id == 0 || id >= NODES {
             return Err(format!("node {id}: numbers go from 1 to {}", NODES - 1));
         }
+
         let mut node = Node::new(said);
         let Some(old) = self.mirror.node(id) else {
             self.mirror.put_node(node);
             self.arrived(id);
             return Ok(());
         };
-        let (pods, nominated) = (old.pods.clone(), old.nominated.clone());
+
+        let pods = old.pods.clone();
+        let nominated = old.nominated.clone();
         if old.labels == node.labels
             && old.taints == node.taints
             && old.ready == node.ready
@@ -200,6 +203,7 @@ impl<C: EventHandler> Cluster<C> {
             self.mirror.put_node(node);
             return Ok(());
         }
+
         let known = |pod: &u32| self.mirror.pod(*pod).map(|slot| (*pod, *slot));
         let slots: Vec<_> = pods.iter().filter_map(known).collect();
         slots.iter().for_each(|(pod, _)| self.release(*pod));
@@ -207,6 +211,7 @@ impl<C: EventHandler> Cluster<C> {
         node.nominated = nominated;
         self.mirror.put_node(node);
         self.arrived(id);
+
         for (pod, slot) in slots {
             self.bind(pod, id, slot.class, slot.start);
             if slot.ending {
@@ -218,7 +223,8 @@ impl<C: EventHandler> Cluster<C> {
 
     fn remove_node(&mut self, id: u32) {
         let Some(node) = self.mirror.node(id) else { return };
-        let (pods, nominated) = (node.pods.clone(), node.nominated.clone());
+        let pods = node.pods.clone();
+        let nominated = node.nominated.clone();
         pods.into_iter().for_each(|pod| self.release(pod));
         for pod in nominated {
             self.mirror.drop_nomination(pod);

@@ -237,7 +237,8 @@ impl<S: Scheduler> Engine<S> {
 
     fn explained(&self, pod: &types::Pod, nominated: u32, most: u32) -> Explanation {
         let mirror = &self.cluster.mirror;
-        let (mut fit, mut refused) = (Vec::new(), Vec::new());
+        let mut fit = Vec::new();
+        let mut refused = Vec::new();
         if let Some(evaluator) = self.evaluator(pod.class) {
             for node in mirror.nodes() {
                 match evaluator.about(node) {

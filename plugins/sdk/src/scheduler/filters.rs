@@ -40,7 +40,8 @@ pub fn kubernetes(pod: &Pod<'_>, node: &Node<'_>) -> Result<(), Rule> {
 pub fn except_resources(pod: &Pod<'_>, node: &Node<'_>) -> Result<(), Rule> {
     let said = pod.class();
     let required = said.required_nodes.as_deref();
-    let (tolerations, selector) = (&said.tolerations, &said.node_selector);
+    let tolerations = &said.tolerations;
+    let selector = &said.node_selector;
     or(select::against(tolerations, selector, required, node.node, pod.names))
 }
 

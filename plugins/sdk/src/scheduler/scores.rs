@@ -25,7 +25,9 @@ pub const WHOLE: i64 = 1_000_000;
 
 /// Returns the mean share of CPU and memory that is in use with the pod on the node, in parts of [`WHOLE`].
 pub fn used_share(pod: &Pod<'_>, node: &Node<'_>) -> i64 {
-    let (asked, used, all) = (pod.requests(), node.requested(), node.allocatable());
+    let asked = pod.requests();
+    let used = node.requested();
+    let all = node.allocatable();
     let cpu = share(asked.milli_cpu, used.milli_cpu, all.milli_cpu);
     // In KiB, so that the sums do not saturate.
     let kib = |bytes: u64| bytes >> 10;

@@ -60,7 +60,8 @@ impl<'a> Pod<'a> {
 
     /// Returns whether both pods have the same owner. Pods without an owner have none in common.
     pub fn shares_owner_with(&self, other: &Pod<'_>) -> bool {
-        let (one, other) = (self.class(), other.class());
+        let one = self.class();
+        let other = other.class();
         one.owner != 0 && one.owner == other.owner && one.namespace == other.namespace
     }
 }
@@ -119,7 +120,8 @@ impl<'a> Node<'a> {
 
     /// Returns the resources that are not requested yet.
     pub fn free(&self) -> Resources {
-        let (all, used) = (&self.room.allocatable, &self.room.requested);
+        let all = &self.room.allocatable;
+        let used = &self.room.requested;
         Resources {
             milli_cpu: all.milli_cpu.saturating_sub(used.milli_cpu),
             memory: all.memory.saturating_sub(used.memory),

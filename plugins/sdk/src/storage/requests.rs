@@ -112,7 +112,8 @@ pub fn check_changes(volume: &Volume, before: &[(String, String)], mutable: &[&s
 /// assert_eq!(mount_flags(&volume), (vec![MountFlag::Noatime], vec!["hard".to_owned()]));
 /// ```
 pub fn mount_flags(volume: &Volume) -> (Vec<MountFlag>, Vec<String>) {
-    let (mut flags, mut others) = (Vec::new(), Vec::new());
+    let mut flags = Vec::new();
+    let mut others = Vec::new();
     for option in volume.mount_options.iter().flat_map(|options| options.split(',')) {
         match option {
             "noatime" => flags.push(MountFlag::Noatime),

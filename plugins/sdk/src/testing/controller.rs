@@ -78,6 +78,7 @@ fn check<C: Controller>(folder: &Path) -> Result<(), String> {
     controller
         .configure(&case["config"])
         .map_err(|error| format!("{}: {error}", folder.display()))?;
+
     let mut snapshot = FakeSnapshot::from_json(&case["objects"]);
     let watched = Watched {
         snapshot: &snapshot,
@@ -86,6 +87,7 @@ fn check<C: Controller>(folder: &Path) -> Result<(), String> {
     let answer = controller.reconcile(&key, &watched, now);
     let has_failed = answer.is_err();
     let plan = answer.unwrap_or_else(|error| Plan::failed(&error));
+
     let written: Vec<String> = plan.writes.iter().map(|write| write.key.resource.clone()).collect();
     if let Some(what) = undeclared::<C>(&watched.read.into_inner(), &written) {
         return Err(format!(
@@ -93,6 +95,7 @@ fn check<C: Controller>(folder: &Path) -> Result<(), String> {
             folder.display()
         ));
     }
+
     let path = folder.join("plan.json");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         let text = serde_json::to_string_pretty(&plan.to_json()).unwrap_or_default();
@@ -105,6 +108,7 @@ fn check<C: Controller>(folder: &Path) -> Result<(), String> {
     if has_failed {
         return Ok(());
     }
+
     // Applying the plans must lead to a state in which nothing is left to do; otherwise the controller would trigger
     // itself forever.
     for _ in 0..10 {
@@ -128,7 +132,7 @@ fn read(path: &Path) -> Value {
 ///
 /// ```
 /// let job = sampan_sdk::testing::object("jobs.batch", "backup", sampan_sdk::serde_json::json!({"parallelism": 2}));
-/// assert_eq!((job.uid(), job.spec_number("/parallelism", 1)), ("uid-backup", 2));
+/// assert_eq!((job.uid(), sampan_sdk::views::JobSpec::new(job.spec()).parallelism()), ("uid-backup", Some(2)));
 /// ```
 pub fn object(resource: &str, name: &str, spec: Value) -> Object {
     Object::new(

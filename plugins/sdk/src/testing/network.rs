@@ -114,9 +114,13 @@ impl<P: Policy> FakeNode<P> {
     /// Creates or changes objects.
     pub fn apply(&mut self, objects: &[Value]) -> Ops<P> {
         let deltas = objects.iter().map(|object| {
-            let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+            let metadata = crate::metadata_of(object);
             let kind = object["kind"].as_str().unwrap_or_default();
-            let own = (resource(kind).to_owned(), text("namespace"), text("name"));
+            let own = (
+                resource(kind).to_owned(),
+                metadata.namespace().to_owned(),
+                metadata.name().to_owned(),
+            );
             self.objects.insert(own.clone(), object.to_string());
             Delta::Changed(Object {
                 key: key(&own),

@@ -100,7 +100,9 @@ pub fn conformance_with<D: Driver>(config: &crate::Value, parameters: &[(&str, &
     }
     std::thread::scope(|scope| {
         for other in requests.iter().step_by(requests.len() / 4) {
-            let (start, requests, expected) = (&start, &requests, &expected);
+            let start = &start;
+            let requests = &requests;
+            let expected = &expected;
             scope.spawn(move || {
                 let driver = start();
                 for (request, expected) in requests.iter().zip(expected) {

@@ -89,6 +89,7 @@ impl Endpoints {
                 .get(service)
                 .is_some_and(|own| !own.cluster_addresses().is_empty())
         };
+
         for slice in view.slices_of(service) {
             if slice.metadata.labels.contains_key("service.kubernetes.io/headless") && has_address() {
                 continue;
@@ -97,6 +98,7 @@ impl Endpoints {
             let Some(number) = slice.ports.iter().find(same).and_then(|port| port.port) else {
                 continue;
             };
+
             for endpoint in &slice.endpoints {
                 let Some(state) = State::of(&endpoint.conditions) else {
                     continue;
@@ -108,6 +110,7 @@ impl Endpoints {
                 if address.family() != family {
                     continue;
                 }
+
                 let local = endpoint.node_name == view.node;
                 let known = (state, !local, endpoint.conditions.is_terminating());
                 // An endpoint may be in two slices while it moves from one to the other.

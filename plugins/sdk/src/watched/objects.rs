@@ -192,10 +192,8 @@ impl Node {
             .addresses
             .iter()
             .filter(|address| address.kind == "InternalIP");
-        let (mut found, pods) = (
-            addresses(internal.map(|address| address.address.as_str())),
-            self.pod_ranges(),
-        );
+        let mut found = addresses(internal.map(|address| address.address.as_str()));
+        let pods = self.pod_ranges();
         found.retain(|address| !pods.iter().any(|range| range.contains(*address)));
         found
     }

@@ -4,6 +4,7 @@ use super::{
     objects::{EndpointSlice, Namespace, NetworkPolicy, Node, Pod, Service, read},
 };
 use crate::Value;
+use object_views::EndpointHints;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use world_network::{
@@ -225,22 +226,22 @@ impl View {
             name,
         } = key;
         let name = &NamespacedName { namespace, name };
+
+        // Replaces the object in a map, updates its index if it has one, and reports the change.
         macro_rules! pair {
-            ($map:ident, $change:expr) => {{
+            ($map:ident, $change:expr $(, $index:ident)?) => {{
                 let before = swap(&mut self.$map, name, json);
-                let after = self.$map.get(name);
                 let before = before.as_ref();
+                $(self.$index(before, name);)?
+                let after = self.$map.get(name);
                 on_change(self, &$change(Pair { name, before, after }));
             }};
         }
+
         match resource.as_str() {
             "nodes" => {
                 set(&mut self.ingress_ports, name, json.and_then(ingress_ports));
-                let before = swap(&mut self.nodes, name, json);
-                self.index_node(before.as_ref(), name);
-                let after = self.nodes.get(name);
-                let before = before.as_ref();
-                on_change(self, &Change::Node(Pair { name, before, after }));
+                pair!(nodes, Change::Node, index_node);
             }
             "namespaces" => pair!(namespaces, Change::Namespace),
             "services" => {
@@ -250,13 +251,7 @@ impl View {
             "pods" => pair!(pods, Change::Pod),
             "networkpolicies.networking.k8s.io" => pair!(policies, Change::NetworkPolicy),
             "ingressclasses.networking.k8s.io" => pair!(ingress_classes, Change::IngressClass),
-            "ingresses.networking.k8s.io" => {
-                let before = swap(&mut self.ingresses, name, json);
-                self.index_ingress(before.as_ref(), name);
-                let after = self.ingresses.get(name);
-                let before = before.as_ref();
-                on_change(self, &Change::Ingress(Pair { name, before, after }));
-            }
+            "ingresses.networking.k8s.io" => pair!(ingresses, Change::Ingress, index_ingress),
             "endpointslices.discovery.k8s.io" => {
                 set(&mut self.zone_hints, name, json.and_then(zone_hints));
                 let before = self.swap_slice(name, json);
@@ -359,24 +354,24 @@ fn set<T>(map: &mut BTreeMap<NamespacedName, T>, name: &NamespacedName, value: O
 
 fn external_name(json: &str) -> Option<String> {
     let service: Value = json.contains("externalName").then_some(json).and_then(read)?;
-    service["spec"]["externalName"].as_str().map(str::to_owned)
+    let name = object_views::Service::new(&service).spec().external_name();
+    (!name.is_empty()).then(|| name.to_owned())
 }
 
 fn ingress_ports(json: &str) -> Option<Vec<u16>> {
     let node: Value = json.contains(r#""ingress""#).then_some(json).and_then(read)?;
-    let ports = node["status"]["daemonEndpoints"]["ports"].as_array()?.iter();
-    let numbers = ports
-        .filter(|one| one["name"] == "ingress")
-        .map(|one| one["port"].as_u64());
-    Some(numbers.filter_map(|number| number?.try_into().ok()).collect())
+    let ports = object_views::Node::new(&node).status().daemon_endpoints().ports();
+    let own = ports.iter().filter(|one| one.name() == "ingress");
+    Some(own.filter_map(|one| one.port().try_into().ok()).collect())
 }
 
 fn zone_hints(json: &str) -> Option<BTreeMap<Address, Vec<String>>> {
     let slice: Value = json.contains("forZones").then_some(json).and_then(read)?;
-    let hinted = slice["endpoints"].as_array()?.iter().filter_map(|endpoint| {
-        let zones = endpoint["hints"]["forZones"].as_array()?.iter();
-        let names = zones.filter_map(|zone| zone["name"].as_str().map(str::to_owned));
-        Some((address(endpoint["addresses"][0].as_str()?)?, names.collect()))
+    let endpoints = object_views::EndpointSlice::new(&slice).endpoints().iter();
+    let hinted = endpoints.filter(|endpoint| endpoint.hints().has(EndpointHints::FOR_ZONES));
+    let hinted = hinted.filter_map(|endpoint| {
+        let zones = endpoint.hints().for_zones().iter().map(|zone| zone.name().to_owned());
+        Some((address(endpoint.addresses().first()?)?, zones.collect()))
     });
     Some(hinted.collect())
 }

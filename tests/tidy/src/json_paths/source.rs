@@ -5,7 +5,7 @@ use std::fmt;
 const NAMED_AS_FIELDS: [&str; 4] = ["annotations", "labels", "metadata", "spec"];
 
 /// The functions that take a JSON pointer.
-const TAKE_POINTERS: &str = "at entries list number pointer pointer_mut spec_number text text_map texts";
+const TAKE_POINTERS: &str = "at entries list number pointer pointer_mut text text_map texts";
 
 /// A text that begins with one of these fields is a pointer wherever it stands.
 const TOP_FIELDS: [&str; 3] = ["metadata", "spec", "status"];

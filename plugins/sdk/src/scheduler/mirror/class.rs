@@ -87,7 +87,8 @@ impl Class {
         }
         namespaces.sort_unstable();
         namespaces.dedup();
-        let (same, other) = (&term.match_label_keys, &term.mismatch_label_keys);
+        let same = &term.match_label_keys;
+        let other = &term.mismatch_label_keys;
         Term {
             key: term.topology_key,
             who: PodSelector {

@@ -187,7 +187,8 @@ impl Mirror {
 
     /// Adds a node without pods.
     pub fn put_node(&mut self, node: Node) {
-        let (id, place) = (node.id, node.id as usize);
+        let id = node.id;
+        let place = node.id as usize;
         if self.nodes.len() <= place {
             self.nodes.resize_with(place + 1, || None);
         }

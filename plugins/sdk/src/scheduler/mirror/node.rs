@@ -24,7 +24,8 @@ pub struct Node {
 impl Node {
     /// Creates a node without pods.
     pub fn new(node: wire::Node) -> Self {
-        let (mut labels, mut images) = (node.labels, node.images);
+        let mut labels = node.labels;
+        let mut images = node.images;
         labels.sort_unstable();
         labels.dedup_by_key(|label| label.key);
         images.sort_unstable();

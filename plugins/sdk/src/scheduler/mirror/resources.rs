@@ -131,7 +131,9 @@ impl NodeResources {
 
     /// Returns whether the resources and host ports for a pod are free.
     pub fn fits(&self, demand: &Demand) -> bool {
-        let (all, used, asked) = (&self.allocatable, &self.requested, &demand.requests);
+        let all = &self.allocatable;
+        let used = &self.requested;
+        let asked = &demand.requests;
         self.pods < self.most_pods
             && !short(asked.milli_cpu, used.milli_cpu, all.milli_cpu)
             && !short(asked.memory, used.memory, all.memory)
@@ -155,7 +157,9 @@ impl NodeResources {
         if !self.ports_free(demand) {
             return vec![Rule::Ports];
         }
-        let (all, used, asked) = (&self.allocatable, &self.requested, &demand.requests);
+        let all = &self.allocatable;
+        let used = &self.requested;
+        let asked = &demand.requests;
         let fixed = [
             (self.pods >= self.most_pods, Rule::Pods),
             (short(asked.milli_cpu, used.milli_cpu, all.milli_cpu), Rule::Cpu),
@@ -174,7 +178,8 @@ impl NodeResources {
 
     /// Returns whether the pod would fit on the node if it were empty.
     pub fn could_ever_fit(&self, demand: &Demand) -> bool {
-        let (all, asked) = (&self.allocatable, &demand.requests);
+        let all = &self.allocatable;
+        let asked = &demand.requests;
         self.most_pods > 0
             && asked.milli_cpu <= all.milli_cpu
             && asked.memory <= all.memory

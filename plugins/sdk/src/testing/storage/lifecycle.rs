@@ -126,7 +126,8 @@ impl<D: Driver> Lifecycle<'_, D> {
     }
 
     fn copy(&mut self, layout: &Layout) {
-        let (chosen, larger) = (file_system(layout), layout.bytes + 1);
+        let chosen = file_system(layout);
+        let larger = layout.bytes + 1;
         let agrees = self.call("snapshot", |driver, request| driver.snapshot(request, layout));
         assert!(
             agrees.is_none() || chosen.is_some(),
