@@ -1,38 +1,44 @@
 //! Limits a recommendation by the stabilization windows, the scaling policies and the range of replicas.
 use crate::{
     history::History,
-    items, quantity,
+    quantity,
     status::{ABLE, LIMITED, Status},
-    text,
 };
-use sampan_sdk::{Value, controller::Object};
+use sampan_sdk::{
+    controller::Object,
+    views::{HPAScalingRules, HorizontalPodAutoscalerSpec},
+};
 use std::ops::RangeInclusive;
 
 /// Kubernetes' defaults. The servers set those of the other fields.
-const DOWN_WINDOW_SECONDS: u64 = 300;
+const DOWN_WINDOW_SECONDS: i64 = 300;
 const TOLERANCE_THOUSANDTHS: f64 = 100.0;
 
 pub struct Behavior<'a> {
     pub min: i64,
     pub max: i64,
-    up: &'a Value,
-    down: &'a Value,
+    up: HPAScalingRules<'a>,
+    down: HPAScalingRules<'a>,
 }
 
 impl<'a> Behavior<'a> {
     pub fn of(autoscaler: &'a Object) -> Self {
-        let behavior = &autoscaler.spec()["behavior"];
+        let spec = HorizontalPodAutoscalerSpec::new(autoscaler.spec());
         Behavior {
-            min: autoscaler.spec_number("/minReplicas", 1),
-            max: autoscaler.spec_number("/maxReplicas", 1),
-            up: &behavior["scaleUp"],
-            down: &behavior["scaleDown"],
+            min: spec.min_replicas(),
+            max: if spec.has(HorizontalPodAutoscalerSpec::MAX_REPLICAS) {
+                spec.max_replicas()
+            } else {
+                1
+            },
+            up: spec.behavior().scale_up(),
+            down: spec.behavior().scale_down(),
         }
     }
 
     /// Returns the ratios of a metric to its target that change nothing.
     pub fn tolerance(&self) -> RangeInclusive<f64> {
-        let of = |rules: &Value| quantity::parse(&rules["tolerance"]).unwrap_or(TOLERANCE_THOUSANDTHS);
+        let of = |rules: HPAScalingRules<'_>| quantity::parse(rules.tolerance()).unwrap_or(TOLERANCE_THOUSANDTHS);
         (1000.0 - of(self.down)) / 1000.0..=(1000.0 + of(self.up)) / 1000.0
     }
 
@@ -41,11 +47,13 @@ impl<'a> Behavior<'a> {
         // All recommendations beyond a bound have the same effect, and share one entry of the history.
         let recommended = recommended.max(self.min - 1).min(self.max + 1);
         let stable = self.stabilize(current, recommended, at_ms, status);
+
         // Without `behavior`, Kubernetes lets the replicas double with each step, or reach 4.
         let most = rate_limit(self.up, 1, current, &status.history, at_ms).unwrap_or((2 * current).max(4));
         // At zero replicas, a policy in percent would never allow the first one.
-        let most = most.max((self.up["selectPolicy"] != "Disabled").into());
+        let most = most.max((self.up.select_policy() != "Disabled").into());
         let least = rate_limit(self.down, -1, current, &status.history, at_ms).unwrap_or(0);
+
         let (replicas, reason, message) = if stable > most && most < self.max {
             (
                 most,
@@ -71,10 +79,11 @@ impl<'a> Behavior<'a> {
 
     /// Moves from the current replicas only as far as all recommendations of the window agree.
     fn stabilize(&self, current: i64, recommended: i64, at_ms: u64, status: &mut Status<'_>) -> i64 {
-        let up_start = start(&self.up["stabilizationWindowSeconds"], 0, at_ms);
-        let down_start = start(&self.down["stabilizationWindowSeconds"], DOWN_WINDOW_SECONDS, at_ms);
-        let policies = items(&self.up["policies"]).iter().chain(items(&self.down["policies"]));
-        let periods = policies.map(|policy| start(&policy["periodSeconds"], 0, at_ms));
+        let up_start = start(self.up.stabilization_window_seconds().unwrap_or(0), at_ms);
+        let down_seconds = self.down.stabilization_window_seconds();
+        let down_start = start(down_seconds.unwrap_or(DOWN_WINDOW_SECONDS), at_ms);
+        let policies = self.up.policies().iter().chain(self.down.policies());
+        let periods = policies.map(|policy| start(policy.period_seconds(), at_ms));
         let history = &mut status.history;
         history.record_recommendation(recommended, current, at_ms);
         history.expire(periods.fold(up_start.min(down_start), u64::min));
@@ -101,21 +110,22 @@ impl<'a> Behavior<'a> {
 }
 
 /// Returns the start of a period of so many seconds.
-fn start(seconds: &Value, default: u64, end_ms: u64) -> u64 {
-    end_ms.saturating_sub(seconds.as_u64().unwrap_or(default) * 1000)
+fn start(seconds: i64, end_ms: u64) -> u64 {
+    end_ms.saturating_sub(u64::try_from(seconds).unwrap_or(0) * 1000)
 }
 
 /// Returns the replicas that the policies allow in a direction, 1 or -1; `None` without policies.
-fn rate_limit(rules: &Value, direction: i64, current: i64, history: &History, at_ms: u64) -> Option<i64> {
-    let steps = items(&rules["policies"]).iter().map(|policy| {
-        let added = history.added_after(start(&policy["periodSeconds"], 0, at_ms));
-        let mut allowed = policy["value"].as_i64().unwrap_or_default();
-        if policy["type"] == "Percent" {
+fn rate_limit(rules: HPAScalingRules<'_>, direction: i64, current: i64, history: &History, at_ms: u64) -> Option<i64> {
+    let steps = rules.policies().iter().map(|policy| {
+        let added = history.added_after(start(policy.period_seconds(), at_ms));
+        let mut allowed = policy.value();
+        if policy.type_() == "Percent" {
             allowed = ((current - added) * allowed + 99) / 100;
         }
         (allowed - direction * added).max(0)
     });
-    let step = match text(&rules["selectPolicy"]) {
+
+    let step = match rules.select_policy() {
         "Disabled" => 0,
         "Min" => steps.min()?,
         _ => steps.max()?,

@@ -1,8 +1,8 @@
 //! `status.history`: the earlier recommendations and changes that stabilization windows and scaling policies count.
 //!
 //! A recommendation is stored with the time at which another one replaced it, so a steady load causes no writes.
-use crate::{items, millis};
-use sampan_sdk::{Value, serde_json::json};
+use crate::millis;
+use sampan_sdk::{Value, items, serde_json::json};
 
 /// An entry that is further in the future comes from a wrong clock.
 const MAX_CLOCK_SKEW_MS: u64 = 60_000;

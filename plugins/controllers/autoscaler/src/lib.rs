@@ -17,8 +17,8 @@ use metric::{Metric, Proposal};
 use sampan_sdk::{
     Value,
     controller::{Access, Controller, Description, Key, Object, Plan, Predicate, Snapshot, Watch, description},
-    items,
     pod_model::well_known,
+    views::{HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus, MetricValueStatus},
 };
 use status::{ABLE, ACTIVE, Status};
 use target::Target;
@@ -92,11 +92,13 @@ fn reconcile_autoscaler(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &
     let Some(autoscaler) = snapshot.get(key).filter(|autoscaler| !autoscaler.is_deleting()) else {
         return;
     };
+
     let sample = latest_sample(&autoscaler, snapshot, now_ms);
     let mut status = Status::of(&autoscaler, now_ms);
     let target = Target::of(&autoscaler, snapshot);
     waking::publish_labels(&autoscaler, target.as_ref().ok(), snapshot, plan);
     let is_idle = target.as_ref().is_ok_and(|target| zero::is_idle(&autoscaler, target));
+
     match target {
         Ok(target) => {
             if let Some(Rescale {
@@ -121,6 +123,7 @@ fn reconcile_autoscaler(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &
         Err(cause) => status.fail(ABLE, "FailedGetScale", &cause),
     }
     status.write(plan);
+
     // A change of an idle autoscaler or of its target triggers the next call.
     if !is_idle {
         let due_ms = sample.map(|sample| millis(&sample["nextMs"]));
@@ -168,7 +171,8 @@ fn decide(
     sample: Option<&Value>,
     status: &mut Status<'_>,
 ) -> Option<Rescale> {
-    let (behavior, current) = (Behavior::of(autoscaler), target.replicas);
+    let behavior = Behavior::of(autoscaler);
+    let current = target.replicas;
     if !autoscaler.has_condition(ABLE, "True") {
         status.set(ABLE, true, "SucceededGetScale", "the target exists");
         status.set_replicas(current, current);
@@ -184,6 +188,7 @@ fn decide(
         );
         return None;
     }
+
     // A sample from before the last change shows the load of another number of pods.
     let sample = sample.filter(|sample| millis(&sample["atMs"]) > status.history.last_change_ms())?;
     let at_ms = millis(&sample["atMs"]);
@@ -193,6 +198,7 @@ fn decide(
         status.fail(ACTIVE, "AmbiguousSelector", &cause);
         return None;
     }
+
     let (replicas, reason) = if current > behavior.max {
         (
             behavior.max,
@@ -226,26 +232,36 @@ fn recommend(
     sample: &Value,
     status: &mut Status<'_>,
 ) -> Option<(i64, String)> {
-    let (pods, tolerance) = (target.pods(), Behavior::of(autoscaler).tolerance());
-    let (mut highest, mut failure) = (None, None);
+    let pods = target.pods();
+    let tolerance = Behavior::of(autoscaler).tolerance();
+    let specs = HorizontalPodAutoscalerSpec::new(autoscaler.spec()).metrics();
+    let shown = HorizontalPodAutoscalerStatus::new(autoscaler.status()).current_metrics();
+
+    let mut highest = None;
+    let mut failure = None;
     status.clear_metrics();
-    for (at, spec) in items(&autoscaler.spec()["metrics"]).iter().enumerate() {
+    for (at, spec) in specs.iter().enumerate() {
         let metric = Metric::new(spec, sample, at, tolerance.clone());
         match metric.propose(target, &pods) {
             Ok(Proposal { replicas, current }) => {
-                let has_moved = metric.has_moved(&autoscaler.status()["currentMetrics"][at], &current);
+                let current = current.build();
+                let has_moved = shown
+                    .get(at)
+                    .is_none_or(|shown| metric.has_moved(shown, MetricValueStatus::new(&current)));
                 status.add_metric(metric.status(current), has_moved);
                 if highest.as_ref().is_none_or(|(most, _)| replicas > *most) {
                     highest = Some((replicas, metric.to_string()));
                 }
             }
             Err(cause) => {
-                let (reason, cause) = (metric.failure_reason(), format!("cannot get {metric}: {cause}"));
+                let reason = metric.failure_reason();
+                let cause = format!("cannot get {metric}: {cause}");
                 status.add_failed_metric(&reason, &cause);
                 failure.get_or_insert((reason, cause));
             }
         }
     }
+
     if let Some((reason, cause)) = failure
         && highest.as_ref().is_none_or(|(replicas, _)| *replicas < target.replicas)
     {
@@ -256,6 +272,7 @@ fn recommend(
         );
         return None;
     }
+
     let (replicas, metric) = highest?;
     status.set(
         ACTIVE,

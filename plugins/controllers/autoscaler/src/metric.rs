@@ -1,6 +1,14 @@
 //! The number of replicas that one metric proposes: the pods, times the ratio of the metric to its target.
-use crate::{millis, pods, quantity, target::Target, text};
-use sampan_sdk::{Value, controller::Object, serde_json::json};
+use crate::{millis, pods, quantity, target::Target};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    serde_json::json,
+    views::{
+        ContainerResourceMetricSource, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,
+        MetricValueStatusBuilder, ObjectMetricSource, ResourceMetricSource, ResourceMetricStatus,
+    },
+};
 use std::{fmt, ops::RangeInclusive};
 
 /// The share of its target by which a metric must move for the status to show it at once.
@@ -12,8 +20,9 @@ pub struct Metric<'a> {
     kind: &'a str,
     /// `containerResource`
     field: &'static str,
-    /// The value of that field.
+    /// The value of that field. The types of sources have different fields, and one that a type lacks reads as absent.
     source: &'a Value,
+    target: MetricTarget<'a>,
     measured: &'a Value,
     /// The start of the time that the values cover.
     since_ms: u64,
@@ -24,7 +33,7 @@ pub struct Metric<'a> {
 pub struct Proposal {
     pub replicas: i64,
     /// The metric's value, as the status shows it.
-    pub current: Value,
+    pub current: MetricValueStatusBuilder,
 }
 
 /// Sums over some pods, in thousandths.
@@ -45,19 +54,20 @@ impl Load {
 
 impl<'a> Metric<'a> {
     /// `at` is the position of `spec` in `spec.metrics`.
-    pub fn new(spec: &'a Value, sample: &'a Value, at: usize, tolerance: RangeInclusive<f64>) -> Self {
-        let kind = text(&spec["type"]);
-        let field = match kind {
-            "Resource" => "resource",
-            "ContainerResource" => "containerResource",
-            "Pods" => "pods",
-            "Object" => "object",
-            _ => "external",
+    pub fn new(spec: MetricSpec<'a>, sample: &'a Value, at: usize, tolerance: RangeInclusive<f64>) -> Self {
+        let kind = spec.type_();
+        let (field, target) = match kind {
+            "Resource" => (MetricSpec::RESOURCE.name, spec.resource().target()),
+            "ContainerResource" => (MetricSpec::CONTAINER_RESOURCE.name, spec.container_resource().target()),
+            "Pods" => (MetricSpec::PODS.name, spec.pods().target()),
+            "Object" => (MetricSpec::OBJECT.name, spec.object().target()),
+            _ => (MetricSpec::EXTERNAL.name, spec.external().target()),
         };
         Metric {
             kind,
             field,
-            source: &spec[field],
+            source: &spec.json()[field],
+            target,
             measured: &sample["metrics"][at],
             since_ms: millis(&sample["sinceMs"]),
             tolerance,
@@ -79,10 +89,11 @@ impl<'a> Metric<'a> {
     }
 
     fn propose_none(&self) -> Proposal {
-        let current = match text(&self.source["target"]["type"]) {
-            "Utilization" => json!({"averageValue": "0", "averageUtilization": 0}),
-            "Value" => json!({"value": "0"}),
-            _ => json!({"averageValue": "0"}),
+        let current = MetricValueStatus::builder();
+        let current = match self.target.type_() {
+            "Utilization" => current.average_value("0").average_utilization(0),
+            "Value" => current.value("0"),
+            _ => current.average_value("0"),
         };
         Proposal { replicas: 0, current }
     }
@@ -95,20 +106,23 @@ impl<'a> Metric<'a> {
                 .unwrap_or("no ready pod has been measured yet")
                 .to_owned());
         }
+
         let format = if self.resource() == "memory" {
             quantity::format_bytes
         } else {
             quantity::format
         };
-        let mut current = json!({"averageValue": format(ready.used / ready.pods)});
+        let mut current = MetricValueStatus::builder().average_value(format(ready.used / ready.pods));
         if self.is_utilization() {
             if ready.requested == 0.0 {
                 return Err("the pods request 0: set a request, or use a target of type AverageValue".to_owned());
             }
-            current["averageUtilization"] = json!(self.level(ready) as i32);
+            current = current.average_utilization(self.level(ready) as i32);
         }
+
         // Pods without a value count with the value that dampens the change.
-        let (goal, mut all) = (self.goal(), ready);
+        let goal = self.goal();
+        let mut all = ready;
         let is_above = self.level(ready) > goal;
         if is_above {
             all.add(starting);
@@ -121,6 +135,7 @@ impl<'a> Metric<'a> {
             };
             all.add(Load { used, ..missing });
         }
+
         let level = self.level(all);
         let needed = (level * all.pods / goal).ceil() as i64;
         let replicas = if self.tolerance.contains(&(level / goal)) || (level > goal) != is_above {
@@ -136,6 +151,7 @@ impl<'a> Metric<'a> {
 
     /// Returns the load of the pods that count, of those that are starting, and of those without a value.
     fn group(&self, pods: &[Object]) -> Result<[Load; 3], String> {
+        let container = self.source[ContainerResourceMetricSource::CONTAINER].as_str();
         let [mut ready, mut starting, mut missing] = [Load::default(); 3];
         for pod in pods {
             let mut load = Load {
@@ -143,7 +159,7 @@ impl<'a> Metric<'a> {
                 ..Load::default()
             };
             if self.is_utilization() {
-                load.requested = pods::request(pod, self.resource(), self.source["container"].as_str())?;
+                load.requested = pods::request(pod, self.resource(), container)?;
             }
             match self.measured["pods"][pod.uid()].as_f64() {
                 _ if pod.phase() == "Pending" => starting.add(load),
@@ -159,16 +175,17 @@ impl<'a> Metric<'a> {
         let Some(values) = self.measured["pods"].as_object().filter(|values| !values.is_empty()) else {
             return Err(self.problem().unwrap_or("no pod reports it").to_owned());
         };
-        let (sum, goal) = (values.values().filter_map(Value::as_f64).sum::<f64>(), self.goal());
-        let (field, level, needed) = if self.source["target"]["type"] == "Value" {
+        let sum: f64 = values.values().filter_map(Value::as_f64).sum();
+        let goal = self.goal();
+
+        let current = MetricValueStatus::builder();
+        let (current, level, needed) = if self.target.type_() == "Value" {
             let ready = pods.iter().filter(|pod| pod.has_condition("Ready", "True"));
-            (
-                "value",
-                sum,
-                sum * ready.count().max((target.replicas <= 1).into()) as f64 / goal,
-            )
+            let ready = ready.count().max((target.replicas <= 1).into());
+            (current.value(quantity::format(sum)), sum, sum * ready as f64 / goal)
         } else {
-            ("averageValue", (sum / target.replicas.max(1) as f64).ceil(), sum / goal)
+            let average = (sum / target.replicas.max(1) as f64).ceil();
+            (current.average_value(quantity::format(average)), average, sum / goal)
         };
         let replicas = match needed.ceil() as i64 {
             needed if target.replicas == 0 => needed,
@@ -176,27 +193,26 @@ impl<'a> Metric<'a> {
             needed if level > goal => needed.max(target.replicas),
             needed => needed.min(target.replicas),
         };
+
         match self.problem() {
             // The sum lacks a pod and is too low, so it cannot justify scaling down.
             Some(problem) if replicas < target.replicas => Err(problem.to_owned()),
-            _ => Ok(Proposal {
-                replicas,
-                current: json!({field: quantity::format(level)}),
-            }),
+            _ => Ok(Proposal { replicas, current }),
         }
     }
 
     /// Returns the entry of `status.currentMetrics`.
     pub fn status(&self, current: Value) -> Value {
         let mut source = self.source.as_object().cloned().unwrap_or_default();
-        source.remove("target");
-        source.insert("current".to_owned(), current);
+        source.remove(ResourceMetricSource::TARGET.name);
+        source.insert(ResourceMetricStatus::CURRENT.into(), current);
         json!({"type": self.kind, self.field: source})
     }
 
     /// Returns whether a value differs notably from an entry of `status.currentMetrics`.
-    pub fn has_moved(&self, shown: &Value, current: &Value) -> bool {
-        let both = self.amount(&shown[self.field]["current"]).zip(self.amount(current));
+    pub fn has_moved(&self, shown: MetricStatus<'_>, current: MetricValueStatus<'_>) -> bool {
+        let shown = ResourceMetricStatus::new(&shown.json()[self.field]).current();
+        let both = self.amount(shown).zip(self.amount(current));
         both.is_none_or(|(shown, current)| (shown - current).abs() >= NOTABLE_CHANGE * self.goal())
     }
 
@@ -215,26 +231,26 @@ impl<'a> Metric<'a> {
     }
 
     /// Reads the field that the target's type names, from a target or a current value.
-    fn amount(&self, of: &Value) -> Option<f64> {
-        match text(&self.source["target"]["type"]) {
-            "Utilization" => of["averageUtilization"].as_f64(),
-            "Value" => quantity::parse(&of["value"]),
-            _ => quantity::parse(&of["averageValue"]),
+    fn amount(&self, of: MetricValueStatus<'_>) -> Option<f64> {
+        match self.target.type_() {
+            "Utilization" => of.average_utilization().map(|percent| percent as f64),
+            "Value" => quantity::parse(of.value()),
+            _ => quantity::parse(of.average_value()),
         }
     }
 
     /// Returns the target's amount. The servers have checked that there is a positive one.
     fn goal(&self) -> f64 {
-        self.amount(&self.source["target"]).unwrap_or(1.0)
+        self.amount(MetricValueStatus::new(self.target.json())).unwrap_or(1.0)
     }
 
     fn is_utilization(&self) -> bool {
-        self.source["target"]["type"] == "Utilization"
+        self.target.type_() == "Utilization"
     }
 
     /// Returns `cpu` or `memory`; an empty text for metrics that pods report.
     fn resource(&self) -> &str {
-        text(&self.source["name"])
+        ResourceMetricSource::new(self.source).name()
     }
 
     fn problem(&self) -> Option<&str> {
@@ -245,16 +261,19 @@ impl<'a> Metric<'a> {
 /// The name in events and conditions.
 impl fmt::Display for Metric<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (resource, name) = (self.resource(), text(&self.source["metric"]["name"]));
+        let resource = self.resource();
+        let source = ObjectMetricSource::new(self.source);
+        let name = source.metric().name();
         let unit = if self.is_utilization() {
             " utilization (percentage of request)"
         } else {
             ""
         };
+
         match self.kind {
             "Resource" => write!(f, "{resource} resource{unit}"),
             "ContainerResource" => write!(f, "{resource} container resource{unit}"),
-            "Object" => write!(f, "{} metric {name}", text(&self.source["describedObject"]["kind"])),
+            "Object" => write!(f, "{} metric {name}", source.described_object().kind()),
             _ => write!(f, "{} metric {name}", self.field),
         }
     }

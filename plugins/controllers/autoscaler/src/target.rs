@@ -4,6 +4,7 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
     serde_json::json,
+    views::{HorizontalPodAutoscalerSpec, LabelSelector, ReplicaSetSpec},
 };
 
 pub const DEPLOYMENTS: &str = "deployments.apps";
@@ -35,13 +36,14 @@ pub struct Target<'a> {
 impl<'a> Target<'a> {
     /// Returns the target of an autoscaler, or why it cannot be scaled.
     pub fn of(autoscaler: &Object, snapshot: &'a dyn Snapshot) -> Result<Self, String> {
-        let reference = &autoscaler.spec()["scaleTargetRef"];
-        let name = text(&reference["name"]);
+        let reference = HorizontalPodAutoscalerSpec::new(autoscaler.spec()).scale_target_ref();
+        let name = reference.name();
         // The groups of the built-in workloads have no dot.
-        if text(&reference["apiVersion"]).contains('.') {
+        if reference.api_version().contains('.') {
             return Self::of_custom(autoscaler, name, snapshot);
         }
-        let resource = match text(&reference["kind"]) {
+
+        let resource = match reference.kind() {
             "Deployment" => DEPLOYMENTS,
             "ReplicaSet" => REPLICA_SETS,
             "StatefulSet" => STATEFUL_SETS,
@@ -51,8 +53,11 @@ impl<'a> Target<'a> {
         let object = snapshot.get(&Key::new(resource, &autoscaler.key.namespace, name));
         let object = object
             .ok_or_else(|| format!("{resource} \"{name}\" not found: create it, or correct spec.scaleTargetRef"))?;
-        let replicas = object.spec_number("/replicas", 1);
-        let mut selector = object.spec()["selector"].clone();
+
+        // All these kinds have both fields.
+        let spec = ReplicaSetSpec::new(object.spec());
+        let replicas = spec.replicas();
+        let mut selector = spec.selector().json().clone();
         if resource == CONTROLLERS {
             selector = json!({"matchLabels": selector});
         }
@@ -80,7 +85,9 @@ impl<'a> Target<'a> {
         if let Some(problem) = scale["problem"].as_str() {
             return Err(problem.to_owned());
         }
-        let (resource, replicas_path) = (text(&scale["resource"]), text(&scale["replicasPath"]).to_owned());
+
+        let resource = text(&scale["resource"]);
+        let replicas_path = text(&scale["replicasPath"]).to_owned();
         let object = snapshot.get(&Key::new(resource, namespace, name));
         let object = object.ok_or_else(|| format!("{resource} \"{name}\" cannot be read"))?;
         let replicas = object
@@ -106,9 +113,11 @@ impl<'a> Target<'a> {
     pub fn pods(&self) -> Vec<Object> {
         let selector = &self.selector;
         let query = Query::in_namespace("pods", &self.object.key.namespace);
-        let mut pods = self
-            .snapshot
-            .list(&query.matching_labels(&selector["matchLabels"]).only(POD));
+        let mut pods = self.snapshot.list(
+            &query
+                .matching_labels(LabelSelector::new(selector).match_labels().json())
+                .only(POD),
+        );
         pods.retain(|pod| pod.matches(selector) && !pod.is_deleting() && !pod.is_finished());
         pods
     }

@@ -1,6 +1,6 @@
 //! Golden cases, and series of samples with a fresh controller for each call.
 use super::*;
-use sampan_sdk::{controller::FakeSnapshot, serde_json::json};
+use sampan_sdk::{controller::FakeSnapshot, items, serde_json::json};
 
 const INTERVAL_MS: u64 = 15_000;
 
@@ -42,7 +42,7 @@ fn follow(behavior: &Value, mut replicas: i64, loads: &[i64]) -> (Vec<i64>, usiz
             plans += usize::from(!plan.writes.is_empty());
             state.apply(&plan);
             autoscaler = state.get(&key).unwrap().json;
-            replicas = state.get(&deployment).unwrap().spec_number("/replicas", 0);
+            replicas = state.get(&deployment).unwrap().spec()["replicas"].as_i64().unwrap_or(0);
         }
         sizes.push(replicas);
     }
@@ -136,7 +136,7 @@ fn follow_to_zero(kind: &str, is_ready: bool, values: &Value) -> Vec<i64> {
         let mut state = FakeSnapshot::from_json(&objects.into());
         state.apply(&Autoscaler.reconcile(&key, &state, at_ms + 200).unwrap());
         let stored = state.get(&key).unwrap();
-        replicas = state.get(&deployment).unwrap().spec_number("/replicas", 0);
+        replicas = state.get(&deployment).unwrap().spec()["replicas"].as_i64().unwrap_or(0);
         assert_eq!(stored.has_condition("ScaledToZero", "True"), replicas == 0);
         autoscaler = stored.json;
         replicas

@@ -1,11 +1,13 @@
 //! The status of targets that may have no replicas.
 use crate::{
-    items,
     status::{ACTIVE, Status},
     target::Target,
-    text,
 };
-use sampan_sdk::{Value, controller::Object, time};
+use sampan_sdk::{
+    controller::Object,
+    time,
+    views::{HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus, MetricSpec},
+};
 
 const SCALED_TO_ZERO: &str = "ScaledToZero";
 
@@ -13,7 +15,7 @@ const SCALED_TO_ZERO: &str = "ScaledToZero";
 const WAKING_MS: u64 = 60_000;
 
 pub fn allows_zero(autoscaler: &Object) -> bool {
-    autoscaler.spec()["minReplicas"] == 0
+    HorizontalPodAutoscalerSpec::new(autoscaler.spec()).min_replicas() == 0
 }
 
 pub fn is_scaled_to_zero(autoscaler: &Object) -> bool {
@@ -23,20 +25,26 @@ pub fn is_scaled_to_zero(autoscaler: &Object) -> bool {
 /// Returns whether no sample can change anything: the status shows a sample without replicas, and all metrics are those
 /// of the target's own pods.
 pub fn is_idle(autoscaler: &Object, target: &Target<'_>) -> bool {
-    let is_of_other_pods = |metric: &Value| matches!(text(&metric["type"]), "Object" | "External");
-    let active = autoscaler.condition(ACTIVE);
+    let metrics = HorizontalPodAutoscalerSpec::new(autoscaler.spec()).metrics();
+    let is_of_other_pods = |metric: MetricSpec<'_>| matches!(metric.type_(), "Object" | "External");
+    let active = autoscaler.condition(ACTIVE).map(HorizontalPodAutoscalerCondition::new);
+    // An absent count is that of no sample.
+    let status = autoscaler.status();
+
     target.replicas == 0
         && is_scaled_to_zero(autoscaler)
-        && autoscaler.status()["currentReplicas"] == 0
-        && autoscaler.status()["desiredReplicas"] == 0
-        && active
-            .is_some_and(|active| active["status"] == "True" && active["observedGeneration"] == autoscaler.generation())
-        && !items(&autoscaler.spec()["metrics"]).iter().any(is_of_other_pods)
+        && status[HorizontalPodAutoscalerStatus::CURRENT_REPLICAS] == 0
+        && status[HorizontalPodAutoscalerStatus::DESIRED_REPLICAS] == 0
+        && active.is_some_and(|active| {
+            active.status() == "True" && active.observed_generation() == Some(autoscaler.generation())
+        })
+        && !metrics.iter().any(is_of_other_pods)
 }
 
 /// Returns whether a connection may still wait for the target's first pod.
 pub fn is_waking(autoscaler: &Object, target: &Target<'_>, at_ms: u64) -> bool {
-    let scaled_ms = time::parse(text(&autoscaler.status()["lastScaleTime"]));
+    let scaled = HorizontalPodAutoscalerStatus::new(autoscaler.status()).last_scale_time();
+    let scaled_ms = scaled.and_then(time::parse);
     allows_zero(autoscaler)
         && target.replicas > 0
         && scaled_ms.is_some_and(|scaled_ms| at_ms.abs_diff(scaled_ms) < WAKING_MS)

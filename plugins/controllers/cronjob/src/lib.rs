@@ -10,6 +10,7 @@ use sampan_sdk::{
     controller::{Access, Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
     serde_json::json,
     time,
+    views::{CronJobSpec, CronJobStatus, Job, ObjectMeta},
 };
 use workload::template;
 
@@ -53,54 +54,69 @@ impl Controller for CronJob {
         let Some(cron) = snapshot.get(key).filter(workload::is_active) else {
             return Ok(plan);
         };
+        workload::check_type(&cron, CronJobSpec::SUSPEND)?;
+        workload::check_type(&cron, CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT)?;
+        workload::check_type(&cron, CronJobSpec::FAILED_JOBS_HISTORY_LIMIT)?;
+
         let mut jobs = snapshot.list(&Query::owned(JOBS, &cron).only(&["metadata", "status"]));
         jobs.retain(|job| job.controller() == Some(cron.uid()));
         let (finished, active): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| history::outcome(job).is_some());
-        let mut status = history::status(&cron, &active, &finished, &mut plan);
+        let mut status = history::status(&cron, &active, &finished, &mut plan).build();
         history::prune(&cron, finished, &mut plan);
+
         let changed_ms = observe_schedule(&cron, now_ms, &mut status);
-        if cron.spec()["suspend"] != true
+        if !spec(&cron).suspend()
             && let Some(due_ms) = due(&cron, changed_ms, now_ms, &mut plan)?
         {
             if let Some(skip) = skip(&cron, &active, due_ms, now_ms) {
-                status["lastSkipped"] = skip.report(&cron, due_ms, &mut plan);
+                status[CronJobStatus::LAST_SKIPPED] = skip.report(&cron, due_ms, &mut plan);
             } else if plan.events.is_empty() {
                 start(&cron, &active, due_ms, snapshot, &mut status, &mut plan);
-                status["lastScheduleTime"] = json!(time::format(due_ms));
-                if !cron.status()["lastSkipped"].is_null() {
-                    status["lastSkipped"] = Value::Null;
+                status[CronJobStatus::LAST_SCHEDULE_TIME] = json!(time::format(due_ms));
+                if CronJobStatus::new(cron.status()).has(CronJobStatus::LAST_SKIPPED) {
+                    status[CronJobStatus::LAST_SKIPPED] = Value::Null;
                 }
             } else {
                 // Finished Jobs get a plan of their own, since a quota may refuse the one that creates a Job.
                 plan.requeue_after(key, 0);
             }
         }
+
         // This write fails if the CronJob has changed, so no Job starts after it was suspended or replaced.
         plan.patch_status(&cron, status);
         Ok(plan)
     }
 }
 
+fn spec(cron: &Object) -> CronJobSpec<'_> {
+    CronJobSpec::new(cron.spec())
+}
+
 /// Records the schedule in the patch of the status, and returns when it was last changed. Earlier times were not missed.
 fn observe_schedule(cron: &Object, now_ms: u64, status: &mut Value) -> Option<u64> {
-    let (known, spec) = (&cron.status()["observedSchedule"], cron.spec());
-    if known["schedule"] == spec["schedule"] && known["timeZone"] == spec["timeZone"] {
+    let known = CronJobStatus::new(cron.status()).observed_schedule();
+    let spec = spec(cron);
+    if known["schedule"] == spec.schedule() && known["timeZone"].as_str() == spec.time_zone() {
         let changed_ms = known["changeTime"].as_str().and_then(time::parse);
         return changed_ms.filter(|changed_ms| *changed_ms <= now_ms + MAX_SET_BACK_MS);
     }
+
     let changed_ms = (!known.is_null()).then_some(now_ms);
-    status["observedSchedule"] =
-        json!({"schedule": spec["schedule"], "timeZone": spec["timeZone"], "changeTime": changed_ms.map(time::format)});
+    status[CronJobStatus::OBSERVED_SCHEDULE] =
+        json!({"schedule": spec.schedule(), "timeZone": spec.time_zone(), "changeTime": changed_ms.map(time::format)});
     changed_ms
 }
 
 /// Returns the latest time that has come and has no Job yet, and requeues the CronJob for the next one.
 fn due(cron: &Object, changed_ms: Option<u64>, now_ms: u64, plan: &mut Plan) -> Result<Option<u64>, String> {
-    let line = cron.spec()["schedule"].as_str().unwrap_or_default();
+    let line = spec(cron).schedule();
     let schedule: Schedule = line.parse().map_err(|error| format!("spec.schedule: {error}"))?;
-    let zone = cron.spec()["timeZone"].as_str().unwrap_or("UTC");
+    let zone = spec(cron).time_zone().unwrap_or("UTC");
     let zone = TimeZone::named(zone).ok_or_else(|| format!("spec.timeZone: unknown time zone \"{zone}\""))?;
-    let last_ms = cron.status()["lastScheduleTime"].as_str().and_then(time::parse);
+
+    let last_ms = CronJobStatus::new(cron.status())
+        .last_schedule_time()
+        .and_then(time::parse);
     let last_ms = last_ms.unwrap_or(cron.created_ms());
     // Without a usable last time nothing counts as missed: only a time that has just come is due.
     let (since_ms, earliest_ms) = if last_ms > now_ms + MAX_SET_BACK_MS {
@@ -109,6 +125,7 @@ fn due(cron: &Object, changed_ms: Option<u64>, now_ms: u64, plan: &mut Plan) -> 
         (last_ms, 0)
     };
     let since_ms = since_ms.max(changed_ms.unwrap_or(0));
+
     let [since, now] = [since_ms, now_ms].map(|ms| (ms / 1000).cast_signed());
     let in_ms = |seconds: i64| seconds.cast_unsigned() * 1000;
     if let Some(next) = schedule.next(&zone, since, now) {
@@ -129,7 +146,7 @@ impl Skip {
     /// Emits an event, unless the status shows one for this time and reason. Returns `status.lastSkipped`.
     fn report(self, cron: &Object, due_ms: u64, plan: &mut Plan) -> Value {
         let skipped = json!({"time": time::format(due_ms), "reason": self.reason});
-        if cron.status()["lastSkipped"] != skipped {
+        if *CronJobStatus::new(cron.status()).last_skipped() != skipped {
             let emit = if self.is_warning { Plan::warning } else { Plan::normal };
             emit(plan, cron, self.reason, self.message);
         }
@@ -139,7 +156,8 @@ impl Skip {
 
 /// Returns why the deadline or the concurrency policy allows no Job now.
 fn skip(cron: &Object, active: &[Object], due_ms: u64, now_ms: u64) -> Option<Skip> {
-    let deadline = cron.spec()["startingDeadlineSeconds"].as_u64();
+    let deadline = spec(cron).starting_deadline_seconds();
+    let deadline = deadline.and_then(|seconds| u64::try_from(seconds).ok());
     if deadline.is_some_and(|seconds| (now_ms - due_ms) / 1000 > seconds) {
         return Some(Skip {
             is_warning: true,
@@ -147,9 +165,8 @@ fn skip(cron: &Object, active: &[Object], due_ms: u64, now_ms: u64) -> Option<Sk
             message: format!("Missed scheduled time to start a job: {}", time::format(due_ms)),
         });
     }
-    let job = active
-        .first()
-        .filter(|_| cron.spec()["concurrencyPolicy"] == "Forbid")?;
+
+    let job = active.first().filter(|_| spec(cron).concurrency_policy() == "Forbid")?;
     Some(Skip {
         is_warning: false,
         reason: "JobAlreadyActive",
@@ -165,14 +182,17 @@ fn start(cron: &Object, active: &[Object], due_ms: u64, snapshot: &dyn Snapshot,
     if snapshot.get(&Key::new(JOBS, &cron.key.namespace, &name)).is_some() {
         return plan.warning(cron, "FailedCreate", format!("Job {name} already exists"));
     }
-    if cron.spec()["concurrencyPolicy"] == "Replace" {
+
+    if spec(cron).concurrency_policy() == "Replace" {
         active.iter().for_each(|job| history::delete(cron, job, plan));
-        status["active"] = Value::Null;
+        status[CronJobStatus::ACTIVE] = Value::Null;
     }
-    let mut job = template::manifest("batch/v1", "Job", &cron.spec()["jobTemplate"], cron);
-    job["metadata"]["name"] = json!(name);
-    job["metadata"]["annotations"][SCHEDULED_AT] = json!(time::format(due_ms));
-    job["metadata"]["ownerReferences"] = json!([cron.controller_owner_ref()]);
+
+    let mut job = template::manifest("batch/v1", "Job", spec(cron).job_template().json(), cron);
+    let metadata = &mut job[Job::METADATA];
+    metadata[ObjectMeta::NAME] = json!(name);
+    metadata[ObjectMeta::ANNOTATIONS][SCHEDULED_AT] = json!(time::format(due_ms));
+    metadata[ObjectMeta::OWNER_REFERENCES] = json!([cron.controller_owner_ref()]);
     plan.create(JOBS, &cron.key.namespace, job);
     plan.normal(cron, "SuccessfulCreate", format!("Created job {name}"));
 }

@@ -5,7 +5,10 @@ mod placement;
 mod rollout;
 
 use rollout::Rollout;
-use sampan_sdk::controller::{Access, Controller, Description, Key, Plan, Query, Snapshot, Watch, description};
+use sampan_sdk::{
+    controller::{Access, Controller, Description, Key, Plan, Query, Snapshot, Watch, description},
+    views::DaemonSetSpec,
+};
 use workload::revisions;
 
 const SETS: &str = "daemonsets.apps";
@@ -48,6 +51,9 @@ impl Controller for DaemonSet {
                 plan.requeue_after(&set.key, NODE_DELAY_MS);
             }
         } else if let Some(set) = snapshot.get(key).filter(|set| !set.is_deleting()) {
+            workload::check_type(&set, DaemonSetSpec::UPDATE_STRATEGY)?;
+            workload::check_type(&set, DaemonSetSpec::REVISION_HISTORY_LIMIT)?;
+
             if workload::is_template(&set) {
                 revisions::record_template(&set, snapshot, &mut plan);
             } else if let Some(rollout) = Rollout::read(&set, snapshot, now_ms, &mut plan) {

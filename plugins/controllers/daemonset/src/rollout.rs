@@ -4,6 +4,7 @@ use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
     serde_json::json,
+    views::{DaemonSetSpec, DaemonSetStatus, ObjectMeta, Pod, PodSpec, RollingUpdateDaemonSet},
 };
 use std::collections::BTreeMap;
 use workload::{
@@ -69,18 +70,22 @@ impl<'a> Rollout<'a> {
         };
         let mut pods = pods.claim(snapshot, plan)?;
         let history = History::record(set, snapshot, plan)?;
-        let (mut pod, hash) = (placement::pod(set), revisions::hash_of(&history.newest));
-        pod["metadata"]["labels"][revisions::LABEL] = json!(hash);
+
+        let hash = revisions::hash_of(&history.newest);
+        let mut pod = placement::pod(set);
+        pod[Pod::METADATA][ObjectMeta::LABELS][revisions::LABEL] = json!(hash);
+
         let mut nodes: BTreeMap<String, Node> = BTreeMap::new();
         for node in snapshot.list(&Query::all("nodes").only(&["metadata.labels", "spec.taints"])) {
-            let eligibility = placement::eligibility(&pod["spec"], &node);
+            let eligibility = placement::eligibility(Pod::new(&pod).spec(), &node);
             nodes.entry(node.key.name).or_default().eligibility = eligibility;
         }
+
         // Of duplicates, the first one stays.
         pods.sort_by_cached_key(|pod| {
             (
                 !is_ready(pod),
-                placement::bound_node(pod.spec()).is_none(),
+                placement::bound_node(PodSpec::new(pod.spec())).is_none(),
                 pod.created_ms(),
             )
         });
@@ -98,6 +103,7 @@ impl<'a> Rollout<'a> {
                 node.others.push(pod);
             }
         }
+
         Some(Rollout {
             set,
             availability: Availability { owner: set, now_ms },
@@ -115,17 +121,19 @@ impl<'a> Rollout<'a> {
                 step.delete.push(pod);
             }
         }
-        let strategy = &self.set.spec()["updateStrategy"];
-        let limit = |name: &str| scaled(&strategy["rollingUpdate"][name], self.eligible().count());
-        match limit("maxSurge") {
-            _ if strategy["type"] == "OnDelete" => self.keep_one(&mut step),
+
+        let strategy = DaemonSetSpec::new(self.set.spec()).update_strategy();
+        let limit = |field| scaled(&strategy.rolling_update().json()[field], self.eligible().count());
+        match limit(RollingUpdateDaemonSet::MAX_SURGE) {
+            _ if strategy.type_() == "OnDelete" => self.keep_one(&mut step),
             None | Some(0) => {
                 self.keep_one(&mut step);
-                self.delete_old(limit("maxUnavailable").unwrap_or(1), &mut step);
+                self.delete_old(limit(RollingUpdateDaemonSet::MAX_UNAVAILABLE).unwrap_or(1), &mut step);
             }
             Some(max_surge) => self.surge(max_surge, &mut step),
         }
         self.write(step, plan);
+
         let live = || self.nodes.values().flat_map(Node::live);
         let has_pods = |name: &str| live().any(|pod| revisions::of_pod(pod) == revisions::hash_of(name));
         self.history.prune(has_pods, plan);
@@ -169,7 +177,8 @@ impl<'a> Rollout<'a> {
 
     /// Starts new pods beside the old ones on a limited number of nodes, and deletes an old pod once the new one is available.
     fn surge<'s>(&'s self, max_surge: usize, step: &mut Step<'s>) {
-        let (mut surging, mut waiting) = (0, Vec::new());
+        let mut surging = 0;
+        let mut waiting = Vec::new();
         for (name, node) in self.eligible() {
             match (&node.old, &node.new) {
                 (None, Some(_)) => {}
@@ -193,6 +202,7 @@ impl<'a> Rollout<'a> {
     fn write(&self, mut step: Step<'_>, plan: &mut Plan) {
         step.create.truncate(MAX_BATCH);
         step.delete.truncate(MAX_BATCH);
+
         step.delete.iter().for_each(|pod| plan.delete(pod));
         for node in &step.create {
             plan.create(
@@ -201,6 +211,7 @@ impl<'a> Rollout<'a> {
                 placement::pinned(self.pod.clone(), node),
             );
         }
+
         if !step.delete.is_empty() {
             plan.normal(
                 self.set,
@@ -220,17 +231,18 @@ impl<'a> Rollout<'a> {
     fn status(&self, plan: &mut Plan) {
         let count = |counts: &dyn Fn(&Node) -> bool| self.eligible().filter(|(_, node)| counts(node)).count();
         let has_pod = |node: &Node| node.live().chain(&node.others).any(is_live);
-        let (desired, available) = (self.eligible().count(), count(&|node| self.is_served(node)));
-        let status = json!({
-            "observedGeneration": self.set.generation(),
-            "desiredNumberScheduled": desired,
-            "currentNumberScheduled": count(&has_pod),
-            "numberMisscheduled": self.nodes.values().filter(|node| has_pod(node)).count() - count(&has_pod),
-            "numberReady": count(&|node| node.live().any(is_ready)),
-            "numberAvailable": nonzero(available),
-            "numberUnavailable": nonzero(desired - available),
-            "updatedNumberScheduled": nonzero(count(&|node| node.new.is_some() && node.old.is_none())),
-        });
-        plan.patch_status(self.set, status);
+        let desired = self.eligible().count();
+        let available = count(&|node| self.is_served(node));
+
+        let status = DaemonSetStatus::builder()
+            .observed_generation(self.set.generation())
+            .desired_number_scheduled(desired)
+            .current_number_scheduled(count(&has_pod))
+            .number_misscheduled(self.nodes.values().filter(|node| has_pod(node)).count() - count(&has_pod))
+            .number_ready(count(&|node| node.live().any(is_ready)))
+            .number_available(nonzero(available))
+            .number_unavailable(nonzero(desired - available))
+            .updated_number_scheduled(nonzero(count(&|node| node.new.is_some() && node.old.is_none())));
+        plan.patch_status(self.set, status.build());
     }
 }

@@ -3,11 +3,13 @@
 //! Evictions reduce that number. So it is only written to the revision of the budget that was read; otherwise a
 //! concurrent eviction would be undone before its pod is gone.
 use sampan_sdk::{
-    Value,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
     pod_model::conditions,
-    serde_json::json,
     time,
+    views::{
+        Condition, IntOrString, JobSpec, LabelSelector, OwnerReference, PodDisruptionBudgetSpec,
+        PodDisruptionBudgetStatus, ReplicaSetSpec,
+    },
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,24 +47,17 @@ impl Controller for Disruption {
 
 /// Returns whether a budget selects a pod. Without a selector it selects none, with an empty one all.
 fn selects(budget: &Object, pod: &Object) -> bool {
-    let selector = &budget.spec()["selector"];
-    let part = |name: &str| match &selector[name] {
-        Value::Object(labels) => labels.is_empty(),
-        Value::Array(expressions) => expressions.is_empty(),
-        absent => absent.is_null(),
-    };
-    let all = selector.is_object() && part("matchLabels") && part("matchExpressions");
-    all || pod.matches(selector)
+    let selector = PodDisruptionBudgetSpec::new(budget.spec()).selector();
+    let is_empty = selector.match_labels().is_empty() && selector.match_expressions().is_empty();
+    let all = is_empty && selector.is_set() && LabelSelector::checked(selector.json()).is_ok();
+    all || pod.matches(selector.json())
 }
 
 /// Returns the pods of a budget that have not ended.
 fn pods_of(budget: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
     let within = Query::in_namespace("pods", &budget.key.namespace);
-    let mut pods = snapshot.list(
-        &within
-            .matching_labels(&budget.spec()["selector"]["matchLabels"])
-            .only(POD),
-    );
+    let labels = PodDisruptionBudgetSpec::new(budget.spec()).selector().match_labels();
+    let mut pods = snapshot.list(&within.matching_labels(labels.json()).only(POD));
     pods.retain(|pod| selects(budget, pod) && !pod.is_finished());
     pods
 }
@@ -79,25 +74,26 @@ impl Count {
         let healthy = pods
             .iter()
             .filter(|pod| !pod.is_deleting() && pod.has_condition("Ready", "True"));
-        let spec = budget.spec();
-        let (least, most) = (&spec["minAvailable"], &spec["maxUnavailable"]);
-        let (expected, desired) = match (least, most) {
-            (Value::Number(least), _) => (length(pods), least.as_i64().unwrap_or(0)),
-            (Value::String(share), _) => {
+
+        let spec = PodDisruptionBudgetSpec::new(budget.spec());
+        let (expected, desired) = match (spec.min_available(), spec.max_unavailable()) {
+            (Some(IntOrString::Int(least)), _) => (length(pods), least),
+            (Some(IntOrString::String(share)), _) => {
                 let expected = wanted(pods, snapshot);
                 (expected, part(share, expected))
             }
-            (_, Value::Number(most)) => {
+            (_, Some(IntOrString::Int(most))) => {
                 let expected = wanted(pods, snapshot);
-                (expected, expected - most.as_i64().unwrap_or(0))
+                (expected, expected - most)
             }
-            (_, Value::String(share)) => {
+            (_, Some(IntOrString::String(share))) => {
                 let expected = wanted(pods, snapshot);
                 (expected, expected - part(share, expected))
             }
             // Neither `minAvailable` nor `maxUnavailable` is set.
             _ => (length(pods), 0),
         };
+
         Count {
             expected,
             healthy: i64::try_from(healthy.count()).unwrap_or(i64::MAX),
@@ -128,13 +124,12 @@ fn part(share: &str, of: i64) -> i64 {
 /// an unknown kind of controller, are counted themselves.
 fn wanted(pods: &[Object], snapshot: &dyn Snapshot) -> i64 {
     let mut known: BTreeMap<&str, Option<(String, i64)>> = BTreeMap::new();
-    let (mut makers, mut sum) = (BTreeSet::new(), 0);
+    let mut makers = BTreeSet::new();
+    let mut sum = 0;
     for pod in pods {
-        let owner = pod.owners().iter().find(|owner| owner["controller"] == true);
-        let maker = owner.and_then(|owner| {
-            let uid = owner["uid"].as_str().unwrap_or_default();
+        let maker = pod.controller_ref().and_then(|owner| {
             let found = || scale(&pod.key.namespace, owner, snapshot);
-            known.entry(uid).or_insert_with(found).clone()
+            known.entry(owner.uid()).or_insert_with(found).clone()
         });
         match maker {
             None => sum += 1,
@@ -145,8 +140,8 @@ fn wanted(pods: &[Object], snapshot: &dyn Snapshot) -> i64 {
 }
 
 /// Returns the uid of the object that determines the number of pods, and that number.
-fn scale(namespace: &str, owner: &Value, snapshot: &dyn Snapshot) -> Option<(String, i64)> {
-    let resource = match owner["kind"].as_str()? {
+fn scale(namespace: &str, owner: OwnerReference<'_>, snapshot: &dyn Snapshot) -> Option<(String, i64)> {
+    let resource = match owner.kind() {
         "ReplicaSet" => "replicasets.apps",
         "ReplicationController" => "replicationcontrollers",
         "Deployment" => "deployments.apps",
@@ -154,21 +149,26 @@ fn scale(namespace: &str, owner: &Value, snapshot: &dyn Snapshot) -> Option<(Str
         "Job" => "jobs.batch",
         _ => return None,
     };
-    let found = snapshot.get(&Key::new(resource, namespace, owner["name"].as_str()?))?;
-    if owner["uid"] != found.uid() {
+    let found = snapshot.get(&Key::new(resource, namespace, owner.name()))?;
+    if owner.uid() != found.uid() {
         return None;
     }
+
     // The ReplicaSets of a Deployment share its replicas, during a rollout too.
-    let above = found.owners().iter().find(|owner| owner["controller"] == true);
-    if let Some(above) = above.filter(|above| resource == "replicasets.apps" && above["kind"] == "Deployment") {
+    let above = found.controller_ref();
+    if let Some(above) = above.filter(|above| resource == "replicasets.apps" && above.kind() == "Deployment") {
         return scale(namespace, above, snapshot);
     }
+
     let scale = match resource {
         "jobs.batch" => {
-            let completions = found.spec_number("/completions", i64::MAX);
-            found.spec_number("/parallelism", 1).min(completions)
+            let spec = JobSpec::new(found.spec());
+            spec.parallelism()
+                .unwrap_or(1)
+                .min(spec.completions().unwrap_or(i64::MAX))
         }
-        _ => found.spec_number("/replicas", 1),
+        // The other kinds have the same field.
+        _ => ReplicaSetSpec::new(found.spec()).replicas(),
     };
     Some((found.uid().to_owned(), scale))
 }
@@ -179,27 +179,29 @@ fn status(plan: &mut Plan, budget: &Object, count: &Count, now_ms: u64) {
         0 => ("False", "InsufficientPods"),
         _ => ("True", "SufficientPods"),
     };
-    let known = budget.condition("DisruptionAllowed");
-    let since = known
-        .filter(|known| known["status"] == status)
-        .map(|known| known["lastTransitionTime"].clone());
-    let condition = json!({
-        "type": "DisruptionAllowed", "status": status, "reason": reason, "message": "",
-        "observedGeneration": budget.generation(),
-        "lastTransitionTime": since.unwrap_or_else(|| json!(time::format(now_ms))),
-    });
-    let conditions = conditions::with_last(budget.status(), condition);
-    plan.patch_status(
-        budget,
-        json!({
-            "observedGeneration": budget.generation(),
-            "disruptionsAllowed": allowed,
-            "currentHealthy": count.healthy,
-            "desiredHealthy": count.desired,
-            "expectedPods": count.expected,
-            "conditions": conditions,
-        }),
-    );
+
+    let now = time::format(now_ms);
+    let known = budget.condition("DisruptionAllowed").map(Condition::new);
+    let same_status = known.filter(|known| known.status() == status);
+    let condition = Condition::builder()
+        .type_("DisruptionAllowed")
+        .status(status)
+        .reason(reason)
+        .message("")
+        .observed_generation(budget.generation())
+        .last_transition_time(same_status.map_or(Some(&*now), Condition::last_transition_time));
+    let conditions = conditions::with_last(budget.status(), condition.build());
+
+    let status = PodDisruptionBudgetStatus::builder()
+        .observed_generation(budget.generation())
+        .disruptions_allowed(allowed)
+        .current_healthy(count.healthy)
+        .desired_healthy(count.desired)
+        .expected_pods(count.expected)
+        .conditions(Vec::from_iter(
+            conditions.iter().map(|one| Condition::new(one).to_builder()),
+        ));
+    plan.patch_status(budget, status.build());
 }
 
 sampan_sdk::export_controller!(Disruption);
@@ -208,6 +210,7 @@ sampan_sdk::export_controller!(Disruption);
 mod tests {
     use super::*;
     use sampan_sdk::controller::FakeSnapshot;
+    use sampan_sdk::serde_json::json;
 
     #[test]
     fn golden() {

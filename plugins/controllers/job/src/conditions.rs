@@ -1,5 +1,5 @@
 //! The conditions of a Job's status.
-use sampan_sdk::{Value, controller::Object, serde_json::json, time};
+use sampan_sdk::{Value, controller::Object, time, views::JobCondition};
 
 /// How a Job ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,9 +28,8 @@ impl Verdict {
     /// Reads the verdict from the status. It is recorded there while the last pods terminate, and stays as it is.
     pub fn recorded(job: &Object) -> Option<Self> {
         let read = |kind: &str, make: fn(&str, String) -> Self| {
-            let condition = job.condition(kind).filter(|condition| condition["status"] == "True")?;
-            let text = |field: &str| condition[field].as_str().unwrap_or_default();
-            Some(make(text("reason"), text("message").to_owned()))
+            let condition = JobCondition::new(job.condition(kind)?);
+            (condition.status() == "True").then(|| make(condition.reason(), condition.message().to_owned()))
         };
         read("SuccessCriteriaMet", Verdict::success).or_else(|| read("FailureTarget", Verdict::failure))
     }
@@ -53,19 +52,23 @@ impl Verdict {
 /// Sets the type and status of a condition, with its reason and message. Returns whether that changed something.
 pub fn set(conditions: &mut Vec<Value>, (kind, status): (&str, &str), because: (&str, &str), now_ms: u64) -> bool {
     let (reason, message) = because;
-    let at = conditions.iter().position(|condition| condition["type"] == kind);
-    let is_same = |known: &Value| known["status"] == status && known["reason"] == reason && known["message"] == message;
+    let at = conditions
+        .iter()
+        .position(|condition| JobCondition::new(condition).type_() == kind);
+    let is_same =
+        |known: JobCondition<'_>| known.status() == status && known.reason() == reason && known.message() == message;
     // A condition that never held is absent rather than false.
-    if at.map_or(status == "False", |at| is_same(&conditions[at])) {
+    if at.map_or(status == "False", |at| is_same(JobCondition::new(&conditions[at]))) {
         return false;
     }
-    let condition = json!({
-        "type": kind,
-        "status": status,
-        "reason": reason,
-        "message": message,
-        "lastTransitionTime": time::format(now_ms),
-    });
+
+    let condition = JobCondition::builder()
+        .type_(kind)
+        .status(status)
+        .reason(reason)
+        .message(message)
+        .last_transition_time(time::format(now_ms))
+        .build();
     match at {
         Some(at) => conditions[at] = condition,
         None => conditions.push(condition),

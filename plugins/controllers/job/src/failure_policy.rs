@@ -1,5 +1,8 @@
 //! `podFailurePolicy`: what the failure of a pod means for its Job.
-use sampan_sdk::{Value, controller::Object};
+use sampan_sdk::{
+    controller::Object,
+    views::{JobSpec, PodCondition, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule, PodStatus},
+};
 
 /// The consequence of a pod's failure for its Job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,14 +18,14 @@ pub enum Failure {
 
 /// Returns what the first rule that matches a failed pod says; [`Failure::Count`] if none does.
 pub fn of(job: &Object, pod: &Object) -> Failure {
-    let rules = job.spec()["podFailurePolicy"]["rules"].as_array();
-    for (at, rule) in rules.into_iter().flatten().enumerate() {
+    let rules = JobSpec::new(job.spec()).pod_failure_policy().rules();
+    for (at, rule) in rules.iter().enumerate() {
         let Some(cause) = cause(rule, pod) else { continue };
-        match rule["action"].as_str() {
-            Some("Count") => return Failure::Count,
-            Some("Ignore") => return Failure::Ignore,
-            Some("FailIndex") => return Failure::FailIndex,
-            Some("FailJob") => return Failure::FailJob(format!("{cause} matching FailJob rule at index {at}")),
+        match rule.action() {
+            "Count" => return Failure::Count,
+            "Ignore" => return Failure::Ignore,
+            "FailIndex" => return Failure::FailIndex,
+            "FailJob" => return Failure::FailJob(format!("{cause} matching FailJob rule at index {at}")),
             // Rules with other actions are skipped, as the API demands.
             _ => {}
         }
@@ -31,44 +34,41 @@ pub fn of(job: &Object, pod: &Object) -> Failure {
 }
 
 /// Returns why a rule matches a pod, in Kubernetes' words; `None` if it does not.
-fn cause(rule: &Value, pod: &Object) -> Option<String> {
+fn cause(rule: PodFailurePolicyRule<'_>, pod: &Object) -> Option<String> {
     let name = format!("{}/{}", pod.key.namespace, pod.name());
-    if rule["onExitCodes"].is_object() {
-        let (container, code) = exit_code(&rule["onExitCodes"], pod)?;
+    if rule.on_exit_codes().is_set() {
+        let (container, code) = exit_code(rule.on_exit_codes(), pod)?;
         return Some(format!(
             "Container {container} for pod {name} failed with exit code {code}"
         ));
     }
-    let patterns = rule["onPodConditions"].as_array()?;
-    let matches = |condition: &&Value| {
-        patterns.iter().any(|pattern| {
-            let status = pattern["status"].as_str().unwrap_or("True");
-            condition["type"] == pattern["type"] && condition["status"] == status
-        })
+
+    let matches = |condition: &PodCondition<'_>| {
+        let mut patterns = rule.on_pod_conditions().iter();
+        patterns.any(|pattern| condition.type_() == pattern.type_() && condition.status() == pattern.status())
     };
-    let condition = pod.status()["conditions"].as_array()?.iter().find(matches)?;
-    let kind = condition["type"].as_str()?;
+    let kind = PodStatus::new(pod.status()).conditions().iter().find(matches)?.type_();
     Some(format!("Pod {name} has condition {kind}"))
 }
 
 /// Returns the first container that failed with a wanted exit code, and the code.
-fn exit_code<'a>(wanted: &Value, pod: &'a Object) -> Option<(&'a str, i64)> {
-    let values = wanted["values"].as_array()?;
-    let status = pod.status();
-    let lists = [&status["containerStatuses"], &status["initContainerStatuses"]];
-    let containers = lists.into_iter().filter_map(Value::as_array).flatten();
-    let mut ended = containers.filter_map(|container| {
-        let code = container["state"]["terminated"]["exitCode"].as_i64()?;
-        Some((container["name"].as_str()?, code))
-    });
-    ended.find(|(name, code)| {
-        let listed = values.iter().any(|value| value.as_i64() == Some(*code));
-        let matches = match wanted["operator"].as_str() {
-            Some("In") => listed,
-            Some("NotIn") => !listed,
+fn exit_code<'a>(wanted: PodFailurePolicyOnExitCodesRequirement<'_>, pod: &'a Object) -> Option<(&'a str, i64)> {
+    let values = wanted.values().json().as_array()?;
+    let status = PodStatus::new(pod.status());
+    let containers = status
+        .container_statuses()
+        .iter()
+        .chain(status.init_container_statuses());
+    let codes = containers.map(|container| (container.name(), container.state().terminated().exit_code()));
+
+    codes.filter(|(_, code)| *code != 0).find(|(name, code)| {
+        let listed = values.iter().any(|value| *value == *code);
+        let matches = match wanted.operator() {
+            "In" => listed,
+            "NotIn" => !listed,
             _ => false,
         };
-        *code != 0 && matches && wanted["containerName"].as_str().is_none_or(|wanted| wanted == *name)
+        matches && wanted.container_name().is_none_or(|wanted| wanted == *name)
     })
 }
 

@@ -11,8 +11,10 @@ impl Indexes {
     pub fn parse(text: &str, completions: i64) -> Self {
         let range = |part: &str| {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
-            let (first, last) = (first.parse::<u32>().ok()?, last.parse::<u32>().ok()?);
-            let (first, last) = (i64::from(first), i64::from(last).min(completions - 1));
+            let first = first.parse::<u32>().ok()?;
+            let last = last.parse::<u32>().ok()?;
+            let first = i64::from(first);
+            let last = i64::from(last).min(completions - 1);
             (first <= last).then_some((first, last))
         };
         text.split(',').filter_map(range).collect()

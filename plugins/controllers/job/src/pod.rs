@@ -1,6 +1,11 @@
 //! Creates the pods of a Job, with Kubernetes' labels, and with a completion index if the Job is indexed.
 use crate::failure_policy::Failure;
-use sampan_sdk::{Value, controller::Object, serde_json::json};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    serde_json::json,
+    views::{Container, JobSpec, PodSpec},
+};
 
 /// The finalizer of pods that are not counted yet.
 pub const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
@@ -70,13 +75,12 @@ impl Failures {
 
 /// Creates a pod of the Job. `failures` are those of its index, if the Job has a `backoffLimitPerIndex`.
 pub fn of(job: &Object, index: Option<i64>, failures: Option<Failures>) -> Value {
-    let template = &job.spec()["template"];
+    let template = JobSpec::new(job.spec()).template();
     let name = job.name();
-    let fields = |field: &str| match &template["metadata"][field] {
-        Value::Object(fields) => Value::Object(fields.clone()),
-        _ => json!({}),
-    };
-    let (mut labels, mut annotations) = (fields("labels"), fields("annotations"));
+
+    let fields = |map: &Value| Value::Object(map.as_object().cloned().unwrap_or_default());
+    let mut labels = fields(template.metadata().labels().json());
+    let mut annotations = fields(template.metadata().annotations().json());
     for (label, value) in [
         (JOB_NAME, name),
         ("job-name", name),
@@ -85,7 +89,8 @@ pub fn of(job: &Object, index: Option<i64>, failures: Option<Failures>) -> Value
     ] {
         labels[label] = json!(value);
     }
-    let mut spec = template["spec"].clone();
+
+    let mut spec = template.spec().json().clone();
     let mut ending = "-".to_owned();
     if let Some(index) = index {
         ending = format!("-{index}-");
@@ -99,6 +104,7 @@ pub fn of(job: &Object, index: Option<i64>, failures: Option<Failures>) -> Value
             annotations[IGNORED_FAILURES] = json!(failures.ignored.to_string());
         }
     }
+
     let metadata = json!({
         "generateName": prefix(name, &ending),
         "namespace": job.key.namespace,
@@ -121,15 +127,21 @@ fn inject_index(spec: &mut Value, name: &str, index: i64) {
     let hostname = format!("{name}-{index}");
     // Older servers accepted Jobs with other names. Their pods have the host names of all pods.
     if hostname.len() <= MAX_HOSTNAME && !hostname.contains('.') {
-        spec["hostname"] = json!(hostname);
+        spec[PodSpec::HOSTNAME] = json!(hostname);
     }
-    for kind in ["initContainers", "containers"] {
-        let containers = spec.get_mut(kind).and_then(Value::as_array_mut).into_iter().flatten();
+
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        let containers = spec
+            .get_mut(list.name)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten();
         for container in containers {
-            let mut env = container["env"].as_array().cloned().unwrap_or_default();
-            if !env.iter().any(|variable| variable["name"] == INDEX_VARIABLE) {
+            let env = Container::new(container).env();
+            if !env.iter().any(|variable| variable.name() == INDEX_VARIABLE) {
+                let mut env = env.as_slice().to_vec();
                 env.push(json!({"name": INDEX_VARIABLE, "value": index.to_string()}));
-                container["env"] = json!(env);
+                container[Container::ENV] = json!(env);
             }
         }
     }

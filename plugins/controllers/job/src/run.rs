@@ -8,9 +8,9 @@ use crate::{
     tracking::{MAX_BATCH, has_ended, is_tracked, release, track},
 };
 use sampan_sdk::{
-    Value,
     controller::{Object, Plan},
     time,
+    views::{ContainerStatus, JobSpec, JobStatus, PodStatus},
 };
 use std::collections::BTreeSet;
 
@@ -62,18 +62,16 @@ pub struct Counters {
 
 impl<'a> Run<'a> {
     pub fn new(job: &'a Object, pods: &'a [Object], now_ms: u64) -> Self {
-        let spec = job.spec();
+        let spec = JobSpec::new(job.spec());
         // The default is 1 if neither `completions` nor `parallelism` is set.
-        let completions = spec["completions"]
-            .as_i64()
-            .or_else(|| spec["parallelism"].is_null().then_some(1));
+        let completions = spec.completions().or_else(|| spec.parallelism().is_none().then_some(1));
         let mut run = Run {
             job,
             now_ms,
             completions,
             // Older builds accepted indexed Jobs without completions.
-            is_indexed: spec["completionMode"] == "Indexed" && completions.is_some(),
-            awaits_end: spec["podReplacementPolicy"] == "Failed" || spec["podFailurePolicy"].is_object(),
+            is_indexed: spec.completion_mode() == "Indexed" && completions.is_some(),
+            awaits_end: spec.pod_replacement_policy() == Some("Failed") || spec.pod_failure_policy().is_set(),
             active: Vec::new(),
             terminating: Vec::new(),
             succeeded: Vec::new(),
@@ -81,16 +79,27 @@ impl<'a> Run<'a> {
             completed_indexes: Indexes::default(),
             failed_indexes: None,
         };
+
         pods.iter().for_each(|pod| run.add(pod));
         run.completed_indexes = run
-            .recorded_indexes("completedIndexes")
+            .recorded_indexes(run.status().completed_indexes())
             .with(run.succeeded.iter().filter_map(|pod| run.index(pod)));
         run.failed_indexes = run.given_up();
         run
     }
 
+    pub fn spec(&self) -> JobSpec<'a> {
+        JobSpec::new(self.job.spec())
+    }
+
+    /// Returns the status before the plan.
+    pub fn status(&self) -> JobStatus<'a> {
+        JobStatus::new(self.job.status())
+    }
+
     fn add(&mut self, pod: &'a Object) {
-        let (is_deleting, has_ended) = (pod.is_deleting(), has_ended(pod));
+        let is_deleting = pod.is_deleting();
+        let has_ended = has_ended(pod);
         if is_deleting && !has_ended {
             self.terminating.push(pod);
         }
@@ -98,6 +107,7 @@ impl<'a> Run<'a> {
             // The pod was already counted, or was deleted as superfluous.
             return;
         }
+
         if pod.phase() == "Succeeded" {
             self.succeeded.push(pod);
         } else if has_ended || (is_deleting && !self.awaits_end) {
@@ -114,14 +124,13 @@ impl<'a> Run<'a> {
         pod::index(pod).filter(|index| *index < completions)
     }
 
-    fn recorded_indexes(&self, field: &str) -> Indexes {
-        let text = self.job.status()[field].as_str().unwrap_or_default();
+    fn recorded_indexes(&self, text: &str) -> Indexes {
         Indexes::parse(text, self.completions.unwrap_or(0))
     }
 
     /// Returns the indexes that have failed for good: by `podFailurePolicy`, or by their number of failures.
     fn given_up(&self) -> Option<Indexes> {
-        let limit = self.job.spec()["backoffLimitPerIndex"].as_i64();
+        let limit = self.spec().backoff_limit_per_index();
         let limit = limit.filter(|_| self.is_indexed)?;
         let is_last = |failed: &&FailedPod<'_>| match failed.failure {
             Failure::FailIndex => true,
@@ -130,7 +139,8 @@ impl<'a> Run<'a> {
         };
         let tracked = self.failed.iter().filter(|failed| is_tracked(failed.pod));
         let indexes = tracked.filter(is_last).filter_map(|failed| self.index(failed.pod));
-        Some(self.recorded_indexes("failedIndexes").with(indexes))
+        let recorded = self.status().failed_indexes().unwrap_or_default();
+        Some(self.recorded_indexes(recorded).with(indexes))
     }
 
     /// Returns whether a pod counts as a success or failure of the Job. In an indexed Job it needs an index.
@@ -144,19 +154,21 @@ impl<'a> Run<'a> {
 
     /// Returns a counter of the status, but at least `released`, the number of pods without the finalizer. The status already
     /// counts those, except for the pods of older builds, which never had the finalizer.
-    fn recorded(&self, counter: &str, released: usize) -> i64 {
-        let recorded = self.job.status()[counter].as_i64().unwrap_or(0);
-        recorded.max(whole(released))
+    fn recorded(counter: i64, released: usize) -> i64 {
+        counter.max(whole(released))
     }
 
     fn recorded_successes(&self) -> i64 {
         let released = self.succeeded.iter().filter(|pod| !is_tracked(pod));
-        self.recorded("succeeded", released.count())
+        Self::recorded(self.status().succeeded(), released.count())
     }
 
     fn recorded_failures(&self) -> i64 {
         let released = self.failed.iter().filter(|failed| !is_tracked(failed.pod));
-        self.recorded("failed", released.filter(|failed| self.counts(failed)).count())
+        Self::recorded(
+            self.status().failed(),
+            released.filter(|failed| self.counts(failed)).count(),
+        )
     }
 
     /// Returns how many pods, or indexes, have succeeded.
@@ -174,7 +186,7 @@ impl<'a> Run<'a> {
     }
 
     pub fn is_suspended(&self) -> bool {
-        self.job.spec()["suspend"] == true
+        self.spec().suspend()
     }
 
     pub fn decide(&self, plan: &mut Plan) {
@@ -197,6 +209,7 @@ impl<'a> Run<'a> {
                 self.scale(plan)
             }
         };
+
         let verdict = decided.or_else(|| self.completion(&change));
         let counters = self.count(plan, verdict.as_ref(), &change);
         self.report(plan, verdict.as_ref(), &change, &counters);
@@ -211,15 +224,17 @@ impl<'a> Run<'a> {
         if let Some(message) = message {
             return Some(Verdict::failure("PodFailurePolicy", message));
         }
+
         let default = match self.failed_indexes {
             Some(_) => NO_BACKOFF_LIMIT,
             None => BACKOFF_LIMIT,
         };
-        let limit = self.job.spec_number("/backoffLimit", default);
+        let limit = self.spec().backoff_limit().unwrap_or(default);
         if self.failures() > limit || self.has_restarted_too_often(limit) {
             let message = "Job has reached the specified backoff limit";
             return Some(Verdict::failure("BackoffLimitExceeded", message));
         }
+
         if self.deadline().is_some_and(|deadline| deadline <= self.now_ms) {
             let message = "Job was active longer than specified deadline";
             return Some(Verdict::failure("DeadlineExceeded", message));
@@ -230,7 +245,7 @@ impl<'a> Run<'a> {
     fn verdict_of_indexes(&self) -> Option<Verdict> {
         let completions = self.completions.filter(|_| self.is_indexed)?;
         if let Some(failed) = self.failed_indexes.as_ref().map(Indexes::total) {
-            let most = self.job.spec()["maxFailedIndexes"].as_i64();
+            let most = self.spec().max_failed_indexes();
             if most.is_some_and(|most| failed > most) {
                 let message = "Job has exceeded the specified maximal number of failed indexes";
                 return Some(Verdict::failure("MaxFailedIndexesExceeded", message));
@@ -245,26 +260,27 @@ impl<'a> Run<'a> {
 
     /// Returns whether the containers that restart in place have used up the backoff limit.
     fn has_restarted_too_often(&self, limit: i64) -> bool {
-        if self.job.spec()["template"]["spec"]["restartPolicy"] != "OnFailure" {
+        if self.spec().template().spec().restart_policy() != "OnFailure" {
             return false;
         }
+
         let pods = self.active.iter().chain(&self.terminating);
-        let statuses = pods.flat_map(|pod| {
-            let status = pod.status();
-            [&status["initContainerStatuses"], &status["containerStatuses"]]
+        let statuses = pods.map(|pod| PodStatus::new(pod.status()));
+        let containers = statuses.flat_map(|status| {
+            status
+                .init_container_statuses()
+                .iter()
+                .chain(status.container_statuses())
         });
-        let containers = statuses.filter_map(Value::as_array).flatten();
-        let restarts: i64 = containers
-            .filter_map(|container| container["restartCount"].as_i64())
-            .sum();
+        let restarts: i64 = containers.map(ContainerStatus::restart_count).sum();
         // As in Kubernetes, the Job fails when the restarts reach the limit, or at the first restart if the limit is 0.
         restarts >= limit.max(1)
     }
 
     /// Returns when the Job must have ended, in milliseconds of Unix time.
     fn deadline(&self) -> Option<u64> {
-        let seconds = self.job.spec()["activeDeadlineSeconds"].as_u64()?;
-        let started = self.job.status()["startTime"].as_str().and_then(time::parse);
+        let seconds = u64::try_from(self.spec().active_deadline_seconds()?).ok()?;
+        let started = self.status().start_time().and_then(time::parse);
         let started = started.filter(|_| !self.is_suspended())?;
         Some(started.saturating_add(seconds.saturating_mul(1000)))
     }
@@ -292,6 +308,7 @@ impl<'a> Run<'a> {
             failed: self.recorded_failures(),
             is_complete: results.len() <= MAX_BATCH,
         };
+
         for pod in &change.deleted {
             release(plan, pod);
             plan.delete(pod);
@@ -302,6 +319,7 @@ impl<'a> Run<'a> {
             counters.succeeded += succeeded;
             counters.failed += failed;
         }
+
         if verdict.is_none() {
             self.track_old(plan, change);
         }

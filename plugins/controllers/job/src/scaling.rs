@@ -4,7 +4,10 @@ use crate::{
     run::{Change, FailedPod, Run, whole},
     tracking::{MAX_BATCH, ended_ms, is_tracked},
 };
-use sampan_sdk::controller::{Object, Plan};
+use sampan_sdk::{
+    controller::{Object, Plan},
+    views::PodSpec,
+};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -34,7 +37,7 @@ impl<'a> Run<'a> {
 
     /// Returns how many pods should be active.
     fn wanted(&self) -> usize {
-        let parallelism = self.job.spec_number("/parallelism", 1);
+        let parallelism = self.spec().parallelism().unwrap_or(1);
         let wanted = match self.completions {
             _ if self.is_suspended() => 0,
             Some(completions) => parallelism.min(completions - self.successes()),
@@ -50,10 +53,11 @@ impl<'a> Run<'a> {
     fn superfluous(&self, wanted: usize) -> Vec<&'a Object> {
         let mut pods = self.active.clone();
         pods.sort_by_key(|pod| {
-            let has_node = pod.spec()["nodeName"].is_string();
+            let has_node = PodSpec::new(pod.spec()).has(PodSpec::NODE_NAME);
             let is_ready = pod.has_condition("Ready", "True");
             Reverse((has_node, pod.phase() == "Running", is_ready, Reverse(pod.created_ms())))
         });
+
         let mut taken = BTreeSet::new();
         let has_own_index =
             |pod: &&Object| !self.is_indexed || self.index(pod).is_some_and(|index| taken.insert(index));
@@ -97,7 +101,9 @@ impl<'a> Run<'a> {
         if !self.is_indexed {
             return (vec![None; missing], None);
         }
-        let (mut places, mut delays) = (Vec::new(), Vec::new());
+
+        let mut places = Vec::new();
+        let mut delays = Vec::new();
         for index in self.free_indexes(missing) {
             let failed = last.get(&index).filter(|failed| !failed.pod.is_deleting());
             let delay = failed.and_then(|failed| {

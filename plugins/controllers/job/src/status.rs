@@ -6,8 +6,8 @@ use crate::{
 use sampan_sdk::{
     Value,
     controller::{Object, Plan},
-    serde_json::json,
     time,
+    views::{JobCondition, JobStatus},
 };
 
 impl<'a> Run<'a> {
@@ -16,40 +16,48 @@ impl<'a> Run<'a> {
         let active = self.active_after(change);
         let terminating = self.terminating.len() + change.deleted.len();
         let ready = |pods: &[&Object]| pods.iter().filter(|pod| pod.has_condition("Ready", "True")).count();
-        let known = self.job.status();
-        let mut conditions = known["conditions"].as_array().cloned().unwrap_or_default();
-        let mut status = json!({
-            "active": number(whole(active)),
-            "ready": ready(&self.active) - ready(&change.deleted),
-            "terminating": terminating,
-            "succeeded": number(if self.is_indexed { self.successes() } else { counters.succeeded }),
-            "failed": number(counters.failed),
-            "startTime": known["startTime"].as_str().map_or_else(|| time::format(self.now_ms), str::to_owned),
-        });
+        let succeeded = if self.is_indexed {
+            self.successes()
+        } else {
+            counters.succeeded
+        };
+        let now = time::format(self.now_ms);
+
+        let mut status = JobStatus::builder()
+            .active(nonzero(whole(active)))
+            .ready(ready(&self.active) - ready(&change.deleted))
+            .terminating(terminating)
+            .succeeded(nonzero(succeeded))
+            .failed(nonzero(counters.failed))
+            .start_time(self.status().start_time().unwrap_or(&now));
         if self.is_indexed {
             let indexes = self.completed_indexes.to_string();
-            status["completedIndexes"] = json!(Some(indexes).filter(|indexes| !indexes.is_empty()));
+            status = status.completed_indexes(Some(indexes).filter(|indexes| !indexes.is_empty()));
         }
         if let Some(indexes) = &self.failed_indexes {
-            status["failedIndexes"] = json!(indexes.to_string());
+            status = status.failed_indexes(indexes.to_string());
         }
+
+        let mut conditions = self.status().conditions().as_slice().to_vec();
         if let Some(verdict) = verdict {
             let has_ended = counters.is_complete && active == 0 && terminating == 0;
             verdict.record(&mut conditions, has_ended, self.now_ms);
             if has_ended && verdict.is_success {
-                status["completionTime"] = json!(time::format(self.now_ms));
+                status = status.completion_time(now);
                 plan.normal(self.job, "Completed", "Job completed".to_owned());
             } else if has_ended {
                 plan.warning(self.job, &verdict.reason, verdict.message.clone());
             }
         } else if self.is_suspended() {
-            status["startTime"] = Value::Null;
+            status = status.start_time(None::<&str>);
             self.suspension(plan, &mut conditions, "True", ("JobSuspended", "Job suspended"));
         } else {
             self.suspension(plan, &mut conditions, "False", ("JobResumed", "Job resumed"));
         }
-        status["conditions"] = json!(Some(conditions).filter(|conditions| !conditions.is_empty()));
-        self.write(plan, status);
+
+        let conditions = Vec::from_iter(conditions.iter().map(|one| JobCondition::new(one).to_builder()));
+        let status = status.conditions(Some(conditions).filter(|conditions| !conditions.is_empty()));
+        self.write(plan, status.build());
     }
 
     fn suspension(&self, plan: &mut Plan, conditions: &mut Vec<Value>, status: &str, because: (&str, &str)) {
@@ -71,6 +79,6 @@ impl<'a> Run<'a> {
 }
 
 /// Returns a number for the status, where 0 is absent.
-fn number(count: i64) -> Value {
-    if count == 0 { Value::Null } else { json!(count) }
+fn nonzero(count: i64) -> Option<i64> {
+    (count != 0).then_some(count)
 }

@@ -1,13 +1,16 @@
 //! `successPolicy`: when the successes of some indexes suffice for an indexed Job.
 use crate::indexes::Indexes;
-use sampan_sdk::{Value, controller::Object};
+use sampan_sdk::{
+    controller::Object,
+    views::{JobSpec, SuccessPolicyRule},
+};
 
 /// Returns the message of the first rule that is met.
 pub fn met(job: &Object, succeeded: &Indexes, completions: i64) -> Option<String> {
-    let rules = job.spec()["successPolicy"]["rules"].as_array()?;
-    let is_met = |rule: &Value| {
-        let count = rule["succeededCount"].as_i64();
-        let Some(text) = rule["succeededIndexes"].as_str() else {
+    let rules = JobSpec::new(job.spec()).success_policy().rules();
+    let is_met = |rule: SuccessPolicyRule<'_>| {
+        let count = rule.succeeded_count();
+        let Some(text) = rule.succeeded_indexes() else {
             return count.is_some_and(|count| succeeded.total() >= count);
         };
         let wanted = Indexes::parse(text, completions);

@@ -4,10 +4,10 @@
 //! list of pods that are being counted (`uncountedTerminatedPods`).
 use crate::pod::{FINALIZER, JOB_NAME, JOB_UID};
 use sampan_sdk::{
-    Value,
     controller::{Key, Object, Operation, Plan, Query, Snapshot},
     serde_json::json,
     time,
+    views::{JobSpec, ObjectMeta, OwnerReference, Pod, PodCondition, PodSpec, PodStatus},
 };
 use workload::{ownership::Dependents, pods::is_live};
 
@@ -51,11 +51,11 @@ pub fn owned(job: &Object, fields: &'static [&'static str], snapshot: &dyn Snaps
 /// Returns whether the selector of a Job matches the pods that it creates. If not, it would release and replace them without
 /// end. The Jobs of older servers have no selector, or an unchecked one.
 fn selects_own_pods(job: &Object) -> bool {
-    let selector = &job.spec()["selector"];
-    if job.spec()["manualSelector"] != true {
-        return selector["matchLabels"][JOB_UID] == job.uid();
+    let spec = JobSpec::new(job.spec());
+    if spec.manual_selector() != Some(true) {
+        return spec.selector().match_labels().get(JOB_UID) == Some(job.uid());
     }
-    Object::new(Key::default(), 0, crate::pod::of(job, None, None)).matches(selector)
+    Object::new(Key::default(), 0, crate::pod::of(job, None, None)).matches(spec.selector().json())
 }
 
 /// Adopts and releases pods by the Job's selector, in an empty plan. Returns the Job's pods if there are no such changes.
@@ -68,6 +68,7 @@ pub fn claim(
     if !selects_own_pods(job) {
         return Some(owned(job, fields, snapshot));
     }
+
     let dependents = Dependents {
         owner: job,
         resource: "pods",
@@ -78,10 +79,11 @@ pub fn claim(
     if plan.writes.is_empty() {
         return pods;
     }
+
     for write in &mut plan.writes {
         let released = snapshot.get(&write.key).filter(|pod| pod.controller().is_some());
         if let (Operation::Patch(patch), Some(pod)) = (&mut write.operation, released) {
-            patch["metadata"]["finalizers"] = json!(other_finalizers(&pod));
+            patch[Pod::METADATA][ObjectMeta::FINALIZERS] = json!(other_finalizers(&pod));
         }
     }
     plan.requeue_after(&job.key, 0);
@@ -102,14 +104,13 @@ pub fn orphans(job: &Key, uid: Option<&str>, snapshot: &dyn Snapshot) -> Vec<Obj
     let named = Query::in_namespace("pods", &job.namespace).matching_labels(&json!({JOB_NAME: job.name}));
     let mut pods = snapshot.list(&named.only(METADATA));
     pods.retain(|pod| {
-        let controller = pod.owners().iter().find(|owner| owner["controller"] == true);
-        let is_former = |owner: &Value| {
-            owner["apiVersion"] == "batch/v1"
-                && owner["kind"] == "Job"
-                && owner["name"] == job.name.as_str()
-                && owner["uid"].as_str() != uid
+        let is_former = |owner: OwnerReference<'_>| {
+            owner.api_version() == "batch/v1"
+                && owner.kind() == "Job"
+                && owner.name() == job.name
+                && Some(owner.uid()) != uid
         };
-        is_tracked(pod) && controller.is_none_or(is_former)
+        is_tracked(pod) && pod.controller_ref().is_none_or(is_former)
     });
     pods
 }
@@ -117,26 +118,29 @@ pub fn orphans(job: &Key, uid: Option<&str>, snapshot: &dyn Snapshot) -> Vec<Obj
 /// Returns whether no container of a pod runs or will run.
 pub fn has_ended(pod: &Object) -> bool {
     // A pod that is deleted before it has a node keeps its phase.
-    let has_node = pod.spec()["nodeName"].as_str().is_some_and(|node| !node.is_empty());
+    let has_node = !PodSpec::new(pod.spec()).node_name().is_empty();
     pod.is_finished() || (pod.is_deleting() && !has_node)
 }
 
 /// Returns when a pod ended, in milliseconds of Unix time: with its last container, or else when it became unready, was
 /// deleted, or was created.
 pub fn ended_ms(pod: &Object) -> u64 {
-    let at = |value: &Value| value.as_str().and_then(time::parse);
-    let containers = pod.status()["containerStatuses"].as_array().into_iter().flatten();
+    let containers = PodStatus::new(pod.status()).container_statuses().iter();
     let ends: Option<Vec<u64>> = containers
-        .map(|container| at(&container["state"]["terminated"]["finishedAt"]))
+        .map(|container| time::parse(container.state().terminated().finished_at()?))
         .collect();
     let unready = || {
-        let ready = pod.condition("Ready").filter(|ready| ready["status"] == "False")?;
-        at(&ready["lastTransitionTime"])
+        let ready = pod.condition("Ready").map(PodCondition::new);
+        time::parse(
+            ready
+                .filter(|ready| ready.status() == "False")?
+                .last_transition_time()?,
+        )
     };
     let deleted = || {
-        let metadata = &pod.json["metadata"];
-        let grace = metadata["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
-        Some(at(&metadata["deletionTimestamp"])?.saturating_sub(grace.saturating_mul(1000)))
+        let due_ms = time::parse(pod.metadata().deletion_timestamp()?)?;
+        let grace = pod.metadata().deletion_grace_period_seconds().unwrap_or(0);
+        Some(due_ms.saturating_sub(u64::try_from(grace).unwrap_or(0).saturating_mul(1000)))
     };
     let last = ends.and_then(|ends| ends.into_iter().max());
     last.or_else(unready)

@@ -9,6 +9,7 @@ use sampan_sdk::{
         well_known::{CONFIG_VERSIONS as VERSIONS, RESTART_ON_CHANGE as ENABLED},
     },
     serde_json::json,
+    views::DeploymentSpec,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,13 +68,13 @@ fn is_enabled(workload: &Object) -> bool {
 /// Writes the current versions to the template. A deleted object keeps its last version, since new pods might not start
 /// without it.
 fn update(plan: &mut Plan, workload: &Object, snapshot: &dyn Snapshot) {
-    let template = &workload.spec()["template"];
-    let listed = template["metadata"]["annotations"][VERSIONS]
-        .as_str()
-        .unwrap_or_default();
+    // The other workloads have the same field.
+    let template = DeploymentSpec::new(workload.spec()).template();
+    let listed = template.metadata().annotations().get(VERSIONS).unwrap_or_default();
     let last: BTreeMap<_, _> = listed.split(',').filter_map(|entry| entry.split_once('=')).collect();
-    let config_maps = references::config_maps(&template["spec"]).map(|name| ("configmaps", name));
-    let secrets = references::secrets(&template["spec"]).map(|name| ("secrets", name));
+
+    let config_maps = references::config_maps(template.spec().json()).map(|name| ("configmaps", name));
+    let secrets = references::secrets(template.spec().json()).map(|name| ("secrets", name));
     let mut entries = BTreeSet::new();
     for (resource, name) in config_maps.chain(secrets).collect::<BTreeSet<_>>() {
         let path = format!("{resource}/{name}");
@@ -82,6 +83,7 @@ fn update(plan: &mut Plan, workload: &Object, snapshot: &dyn Snapshot) {
             None => last.get(path.as_str()).map(|version| format!("{path}={version}")),
         });
     }
+
     let current = Vec::from_iter(entries).join(",");
     if current != listed {
         plan.patch(

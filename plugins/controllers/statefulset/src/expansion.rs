@@ -2,22 +2,31 @@
 //! not hold up the pods of the set.
 use crate::{CLASSES, SETS, identity::origin_of};
 use sampan_sdk::{
-    Value,
     controller::{Key, Object, Plan, Snapshot},
     serde_json::json,
+    views::{PersistentVolumeClaim, PersistentVolumeClaimSpec, StatefulSetStatus, StorageClass},
 };
 use workload::MAX_BATCH;
 
 /// Requeues a claim that is smaller than its template, or reports that it cannot grow.
-pub fn request(claim: &Object, template: &Value, set: &Object, snapshot: &dyn Snapshot, plan: &mut Plan) {
+pub fn request(
+    claim: &Object,
+    template: PersistentVolumeClaim<'_>,
+    set: &Object,
+    snapshot: &dyn Snapshot,
+    plan: &mut Plan,
+) {
     let Some(size) = larger_size(claim, template) else {
         return;
     };
-    let class = claim.spec()["storageClassName"].as_str();
+
+    let class = PersistentVolumeClaimSpec::new(claim.spec()).storage_class_name();
     let class = class.and_then(|name| snapshot.get(&Key::new(CLASSES, "", name)));
-    if class.is_some_and(|class| class.json["allowVolumeExpansion"] == true) {
+    if class.is_some_and(|class| StorageClass::new(&class.json).allow_volume_expansion() == Some(true)) {
         plan.requeue_after(&claim.key, 0);
-    } else if set.status()["observedGeneration"] != set.generation() && plan.events.len() < MAX_BATCH {
+    } else if StatefulSetStatus::new(set.status()).observed_generation() != set.generation()
+        && plan.events.len() < MAX_BATCH
+    {
         let name = claim.name();
         let message = format!("Claim {name} cannot grow to {size}: its StorageClass lacks allowVolumeExpansion");
         plan.warning(set, "FailedExpand", message);
@@ -38,10 +47,11 @@ pub fn expand(claim: &Object, snapshot: &dyn Snapshot, plan: &mut Plan) {
 }
 
 /// Returns the size of a template if it exceeds the request and the capacity of a bound claim. Other claims cannot be changed.
-fn larger_size<'a>(claim: &Object, template: &'a Value) -> Option<&'a str> {
-    const SIZE: &str = "/spec/resources/requests/storage";
-    let (has, wanted) = (claim.json.pointer(SIZE)?.as_str()?, template.pointer(SIZE)?.as_str()?);
-    let capacity = claim.status()["capacity"]["storage"]
+fn larger_size<'a>(claim: &Object, template: PersistentVolumeClaim<'a>) -> Option<&'a str> {
+    let own = PersistentVolumeClaim::new(&claim.json);
+    let has = own.spec().resources().requests().get("storage")?.as_str()?;
+    let wanted = template.spec().resources().requests().get("storage")?.as_str()?;
+    let capacity = own.status().capacity().json()["storage"]
         .as_str()
         .and_then(bytes)
         .unwrap_or(0.0);

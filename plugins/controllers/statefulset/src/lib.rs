@@ -8,7 +8,10 @@ mod identity;
 mod rollout;
 
 use rollout::Rollout;
-use sampan_sdk::controller::{Access, Controller, Description, Key, Plan, Snapshot, Watch, description};
+use sampan_sdk::{
+    controller::{Access, Controller, Description, Key, Plan, Snapshot, Watch, description},
+    views::StatefulSetSpec,
+};
 use workload::revisions;
 
 const SETS: &str = "statefulsets.apps";
@@ -50,7 +53,15 @@ impl Controller for StatefulSet {
         };
         if key.resource == CLAIMS {
             expansion::expand(&object, snapshot, &mut plan);
-        } else if workload::is_template(&object) {
+            return Ok(plan);
+        }
+
+        workload::check_type(&object, StatefulSetSpec::REPLICAS)?;
+        workload::check_type(&object, StatefulSetSpec::ORDINALS)?;
+        workload::check_type(&object, StatefulSetSpec::UPDATE_STRATEGY)?;
+        workload::check_type(&object, StatefulSetSpec::REVISION_HISTORY_LIMIT)?;
+
+        if workload::is_template(&object) {
             revisions::record_template(&object, snapshot, &mut plan);
         } else if let Some(rollout) = Rollout::read(&object, snapshot, now_ms, &mut plan) {
             rollout.advance(&mut plan);

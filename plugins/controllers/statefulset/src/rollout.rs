@@ -1,8 +1,11 @@
 //! The next step of a StatefulSet: pods are created upwards, and deleted and updated downwards.
-use crate::{claims, identity};
+use crate::{
+    claims,
+    identity::{self, spec},
+};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Snapshot},
-    serde_json::json,
+    views::{RollingUpdateStatefulSetStrategy, StatefulSetStatus},
 };
 use std::{collections::BTreeMap, ops::Range};
 use workload::{
@@ -49,7 +52,7 @@ impl<'a> Rollout<'a> {
             history: History::record(set, snapshot, plan)?,
             pods: pods.filter_map(|pod| Some((ordinal(&pod)?, pod))).collect(),
             ordinals: identity::ordinals(set),
-            is_ordered: set.spec()["podManagementPolicy"] != "Parallel",
+            is_ordered: spec(set).pod_management_policy() != "Parallel",
         })
     }
 
@@ -62,10 +65,11 @@ impl<'a> Rollout<'a> {
             }
         }
         self.scale_down(plan);
-        if self.set.spec()["updateStrategy"]["type"] != "OnDelete" {
+        if spec(self.set).update_strategy().type_() != "OnDelete" {
             self.update(created, plan);
         }
         claims::update(self.set, &self.pods, self.snapshot, plan);
+
         let has_pods = |revision: &str| self.pods.values().any(|pod| revisions::of_pod(pod) == revision);
         self.history
             .prune(|revision| revision == self.current() || has_pods(revision), plan);
@@ -93,14 +97,14 @@ impl<'a> Rollout<'a> {
 
     /// Returns the last revision that was rolled out to all pods.
     fn current(&self) -> &str {
-        let current = self.set.status()["currentRevision"].as_str();
-        let current = current.filter(|name| self.history.older_template(name).is_some());
+        let current = StatefulSetStatus::new(self.set.status()).current_revision();
+        let current = Some(current).filter(|name| self.history.older_template(name).is_some());
         current.unwrap_or(&self.history.newest)
     }
 
     /// Returns the lowest ordinal that gets the newest revision.
     fn partition(&self) -> i64 {
-        self.ordinals.start + self.set.spec_number("/updateStrategy/rollingUpdate/partition", 0)
+        self.ordinals.start + spec(self.set).update_strategy().rolling_update().partition()
     }
 
     fn is_updated(&self, pod: &Object) -> bool {
@@ -131,7 +135,8 @@ impl<'a> Rollout<'a> {
     }
 
     fn create(&self, ordinal: i64, plan: &mut Plan) {
-        let (set, name) = (self.set, identity::pod_name(self.set, ordinal));
+        let set = self.set;
+        let name = identity::pod_name(set, ordinal);
         let namesake = self.snapshot.get(&Key::new("pods", &set.key.namespace, &name));
         if let Some(other) = namesake.or_else(|| claims::awaited(set, ordinal, self.snapshot)) {
             let message = format!(
@@ -142,13 +147,14 @@ impl<'a> Rollout<'a> {
             plan.warning(set, "FailedCreate", message);
             return plan.requeue_after(&set.key, RETRY_DELAY_MS);
         }
+
         claims::create_missing(set, ordinal, self.snapshot, plan);
         let revision = if ordinal < self.partition() {
             self.current()
         } else {
             &self.history.newest
         };
-        let template = self.history.older_template(revision).unwrap_or(&set.spec()["template"]);
+        let template = self.history.older_template(revision).unwrap_or(spec(set).template());
         plan.create(
             "pods",
             &set.key.namespace,
@@ -187,7 +193,8 @@ impl<'a> Rollout<'a> {
     /// Deletes pods of older revisions, as far as `maxUnavailable` allows. The deletion of an unready pod costs no
     /// availability, so a corrected template replaces the pods of a broken one.
     fn update(&self, created: usize, plan: &mut Plan) {
-        let limit = &self.set.spec()["updateStrategy"]["rollingUpdate"]["maxUnavailable"];
+        let rolling = spec(self.set).update_strategy().rolling_update();
+        let limit = &rolling.json()[RollingUpdateStatefulSetStrategy::MAX_UNAVAILABLE];
         let limit = scaled(limit, self.replicas()).unwrap_or(1);
         let is_settled = self.unavailable() == 0 && self.pods.len() == self.replicas();
         let mut spare = if self.is_ordered && !is_settled {
@@ -195,10 +202,14 @@ impl<'a> Rollout<'a> {
         } else {
             limit.saturating_sub(self.unavailable())
         };
+
         let is_underway =
             |pod: &Object| !is_live(pod) || (self.is_updated(pod) && !self.availability.is_available(pod));
         let mut underway = created + self.members().filter(|(_, pod)| is_underway(pod)).count();
-        let (partition, current, mut is_next) = (self.partition(), self.current(), true);
+
+        let partition = self.partition();
+        let current = self.current();
+        let mut is_next = true;
         for (ordinal, pod) in self.members().rev() {
             if *ordinal < partition || !is_live(pod) || self.is_updated(pod) {
                 continue;
@@ -221,24 +232,25 @@ impl<'a> Rollout<'a> {
     fn status(&self, plan: &mut Plan) {
         let count =
             |counts: &dyn Fn(&Object) -> bool| self.pods.values().filter(|pod| is_live(pod) && counts(pod)).count();
-        let (ready, updated) = (count(&is_ready), count(&|pod| self.is_updated(pod)));
+        let ready = count(&is_ready);
+        let updated = count(&|pod| self.is_updated(pod));
         let is_complete = [ready, updated, self.pods.len()] == [self.replicas(); 3];
         let current = if is_complete {
             &self.history.newest
         } else {
             self.current()
         };
-        let status = json!({
-            "observedGeneration": self.set.generation(),
-            "replicas": self.pods.len(),
-            "readyReplicas": nonzero(ready),
-            "availableReplicas": count(&|pod| self.availability.is_available(pod)),
-            "currentReplicas": nonzero(count(&|pod| revisions::of_pod(pod) == current)),
-            "updatedReplicas": nonzero(updated),
-            "currentRevision": current,
-            "updateRevision": self.history.newest,
-        });
-        plan.patch_status(self.set, status);
+
+        let status = StatefulSetStatus::builder()
+            .observed_generation(self.set.generation())
+            .replicas(self.pods.len())
+            .ready_replicas(nonzero(ready))
+            .available_replicas(count(&|pod| self.availability.is_available(pod)))
+            .current_replicas(nonzero(count(&|pod| revisions::of_pod(pod) == current)))
+            .updated_replicas(nonzero(updated))
+            .current_revision(current)
+            .update_revision(&self.history.newest);
+        plan.patch_status(self.set, status.build());
     }
 }
 

@@ -5,8 +5,11 @@ pub mod replicas;
 pub mod revisions;
 pub mod template;
 
-pub use sampan_sdk::items;
-use sampan_sdk::{Value, controller::Object};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    views::{Field, ReplicaSetSpec, View},
+};
 
 /// The maximum number of pods that are created or deleted per plan, and of those that are adopted or released.
 pub const MAX_BATCH: usize = 500;
@@ -22,8 +25,22 @@ pub fn is_template(workload: &Object) -> bool {
 }
 
 /// Returns a count for the patch of a status, where 0 removes the field.
-pub fn nonzero(count: usize) -> Value {
-    if count == 0 { Value::Null } else { count.into() }
+pub fn nonzero(count: usize) -> Option<usize> {
+    (count != 0).then_some(count)
+}
+
+/// Returns the spec of any workload, for the fields that all have: `selector`, `template` and `minReadySeconds`.
+fn spec(workload: &Object) -> ReplicaSetSpec<'_> {
+    ReplicaSetSpec::new(workload.spec())
+}
+
+/// Checks a field of a workload's spec that decides what is deleted. A value of the wrong type would read as the default.
+///
+/// # Errors
+/// Returns a message that names the value.
+pub fn check_type<'a, Spec, T: View<'a>>(workload: &Object, field: Field<Spec, T>) -> Result<(), String> {
+    let checked = T::SHAPE.check(&workload.spec()[field.name]);
+    checked.map_err(|wrong| wrong.within(field).within("spec").to_string())
 }
 
 /// Reads a number of pods, or a percentage of `total` that is rounded up.
@@ -35,4 +52,18 @@ pub fn scaled(amount: &Value, total: usize) -> Option<usize> {
     };
     let percent: usize = text.strip_suffix('%')?.parse().ok()?;
     Some(total.saturating_mul(percent).div_ceil(100))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::{controller::FakeSnapshot, serde_json::json, testing::object};
+
+    #[test]
+    fn replicas_of_the_wrong_type_are_reported_and_change_no_pod() {
+        let set = object("replicasets.apps", "web", json!({"replicas": "3"}));
+        let plan = replicas::reconcile(&set, &FakeSnapshot::default(), 0);
+        assert_eq!(plan.writes, []);
+        assert_eq!(plan.events[0].message, "spec.replicas: expected an integer");
+    }
 }

@@ -2,6 +2,7 @@
 use sampan_sdk::{
     controller::{Object, Plan},
     time,
+    views::PodCondition,
 };
 
 /// The fields that the states are read from.
@@ -17,10 +18,8 @@ pub fn is_live(pod: &Object) -> bool {
 
 /// Returns since when a pod has been ready, in milliseconds of Unix time; `None` if it is not ready.
 pub fn ready_since(pod: &Object) -> Option<u64> {
-    let ready = pod
-        .condition("Ready")
-        .filter(|condition| condition["status"] == "True")?;
-    ready["lastTransitionTime"].as_str().and_then(time::parse)
+    let ready = pod.condition("Ready").map(PodCondition::new);
+    time::parse(ready.filter(|ready| ready.status() == "True")?.last_transition_time()?)
 }
 
 pub fn is_ready(pod: &Object) -> bool {
@@ -51,10 +50,12 @@ pub struct Availability<'a> {
 impl Availability<'_> {
     /// Returns the time until a pod is available; `None` if it is not ready.
     fn wait_ms(self, pod: &Object) -> Option<u64> {
-        is_ready(pod).then(|| match self.owner.spec()["minReadySeconds"].as_u64() {
-            None | Some(0) => 0,
-            Some(seconds) => (ready_since(pod).unwrap_or(0) + seconds * 1000).saturating_sub(self.now_ms),
-        })
+        is_ready(pod).then(
+            || match u64::try_from(crate::spec(self.owner).min_ready_seconds()).ok() {
+                None | Some(0) => 0,
+                Some(seconds) => (ready_since(pod).unwrap_or(0) + seconds * 1000).saturating_sub(self.now_ms),
+            },
+        )
     }
 
     pub fn is_available(self, pod: &Object) -> bool {

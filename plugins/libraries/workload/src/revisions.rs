@@ -1,10 +1,11 @@
 //! The history of a pod template: one ControllerRevision for each template, numbered in the order of their last use.
-use crate::{ownership::Dependents, template};
+use crate::{ownership::Dependents, spec, template};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Snapshot},
     pod_model::well_known::CHANGE_CAUSE,
     serde_json::json,
+    views::{ControllerRevision, ObjectMeta, PodTemplateSpec, StatefulSet, StatefulSetSpec, StatefulSetStatus},
 };
 
 pub const RESOURCE: &str = "controllerrevisions.apps";
@@ -41,13 +42,15 @@ impl<'a> History<'a> {
             may_adopt: &|revision| !revision.is_deleting(),
         };
         let mut older = revisions.claim(snapshot, plan)?;
-        let number = |revision: &Object| revision.json["revision"].as_i64().unwrap_or(0);
+        let number = |revision: &Object| ControllerRevision::new(&revision.json).revision();
         older.sort_by_key(number);
-        // As in Kubernetes, the data is a strategic merge patch that restores the template.
-        let mut data = json!({"spec": {"template": owner.spec()["template"]}});
-        data["spec"]["template"]["$patch"] = json!("replace");
-        let known = older.iter().rposition(|revision| revision.json["data"] == data);
+
+        let data = restoring_patch(spec(owner).template());
+        let known = older
+            .iter()
+            .rposition(|revision| *ControllerRevision::new(&revision.json).data() == data);
         let known = known.map(|at| older.remove(at));
+
         let next = older.last().map_or(0, number).saturating_add(1);
         let newest = match known {
             Some(known) => {
@@ -62,14 +65,16 @@ impl<'a> History<'a> {
     }
 
     /// Returns the pod template of a revision other than the newest.
-    pub fn older_template(&self, name: &str) -> Option<&Value> {
+    pub fn older_template(&self, name: &str) -> Option<PodTemplateSpec<'_>> {
         let revision = self.older.iter().find(|revision| revision.name() == name)?;
-        Some(&revision.json["data"]["spec"]["template"])
+        let patch = ControllerRevision::new(&revision.json).data();
+        Some(StatefulSet::new(patch).spec().template())
     }
 
     /// Deletes the oldest unused revisions beyond `revisionHistoryLimit`. `is_used` gets the name of a revision.
     pub fn prune(&self, is_used: impl Fn(&str) -> bool, plan: &mut Plan) {
-        let limit = usize::try_from(self.owner.spec_number("/revisionHistoryLimit", 10)).unwrap_or(usize::MAX);
+        let limit = StatefulSetSpec::new(self.owner.spec()).revision_history_limit();
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let unused = self
             .older
             .iter()
@@ -79,27 +84,39 @@ impl<'a> History<'a> {
     }
 }
 
+/// Returns the data of a revision. As in Kubernetes, it is a strategic merge patch that restores the template.
+fn restoring_patch(template: PodTemplateSpec<'_>) -> Value {
+    let mut template = template.json().clone();
+    template["$patch"] = json!("replace");
+    json!({"spec": {"template": template}})
+}
+
 /// Keeps the history of a workload whose pods run in the members of a federation.
 pub fn record_template(owner: &Object, snapshot: &dyn Snapshot, plan: &mut Plan) {
     if let Some(history) = History::record(owner, snapshot, plan) {
-        history.prune(|name| owner.status()["currentRevision"] == name, plan);
+        let current = StatefulSetStatus::new(owner.status()).current_revision();
+        history.prune(|name| name == current, plan);
     }
 }
 
 /// Creates a revision under a free name, and returns the name.
 fn create(owner: &Object, data: &Value, number: i64, snapshot: &dyn Snapshot, plan: &mut Plan) -> String {
-    let (pods, namespace) = (&owner.spec()["template"], &owner.key.namespace);
-    let mut names = (0..).map(|collisions| template::hashed_name(owner.name(), &template::hash(pods, collisions)));
+    let pods = spec(owner).template();
+    let namespace = &owner.key.namespace;
+    let mut names =
+        (0..).map(|collisions| template::hashed_name(owner.name(), &template::hash(pods.json(), collisions)));
     let is_free = |name: &String| snapshot.get(&Key::new(RESOURCE, namespace, name)).is_none();
     let name = names.find(is_free).unwrap_or_default();
+
     let mut metadata = json!({
-        "name": name, "namespace": namespace, "labels": pods["metadata"]["labels"],
+        "name": name, "namespace": namespace, "labels": pods.metadata().labels().json(),
         "ownerReferences": [owner.controller_owner_ref()],
     });
-    metadata["labels"][LABEL] = json!(hash_of(&name));
+    metadata[ObjectMeta::LABELS][LABEL] = json!(hash_of(&name));
     if let Some(cause) = owner.annotation(CHANGE_CAUSE) {
-        metadata["annotations"] = json!({CHANGE_CAUSE: cause});
+        metadata[ObjectMeta::ANNOTATIONS] = json!({CHANGE_CAUSE: cause});
     }
+
     let revision = json!({
         "apiVersion": "apps/v1", "kind": "ControllerRevision", "metadata": metadata, "data": data, "revision": number,
     });

@@ -1,5 +1,10 @@
 //! Objects from templates, and the hashes that name templates.
-use sampan_sdk::{Value, controller::Object, serde_json::json};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    serde_json::json,
+    views::{ObjectMeta, Pod, PodTemplateSpec},
+};
 
 /// Kubernetes' limit of a name in bytes.
 const MAX_NAME_BYTES: usize = 253;
@@ -10,21 +15,26 @@ const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 /// Returns the manifest of an object from a template, in the namespace of `owner`. It lacks a name and owner references.
 pub fn manifest(api_version: &str, kind: &str, template: &Value, owner: &Object) -> Value {
     let mut metadata = json!({"namespace": owner.key.namespace});
-    for field in ["labels", "annotations", "finalizers"] {
-        if !template["metadata"][field].is_null() {
-            metadata[field] = template["metadata"][field].clone();
+    for field in [
+        ObjectMeta::LABELS.name,
+        ObjectMeta::ANNOTATIONS.name,
+        ObjectMeta::FINALIZERS.name,
+    ] {
+        let value = &sampan_sdk::metadata_of(template).json()[field];
+        if !value.is_null() {
+            metadata[field] = value.clone();
         }
     }
     json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": template["spec"]})
 }
 
 /// Returns the manifest of a pod that `owner` controls, with a generated name.
-pub fn pod(template: &Value, owner: &Object) -> Value {
-    let mut pod = manifest("v1", "Pod", template, owner);
+pub fn pod(template: PodTemplateSpec<'_>, owner: &Object) -> Value {
+    let mut pod = manifest("v1", "Pod", template.json(), owner);
     // The prefix must be a valid name. The kernel cuts the names of pods even more.
     let prefix = owner.name().get(..MAX_NAME_BYTES - 1).unwrap_or(owner.name());
-    pod["metadata"]["generateName"] = json!(format!("{}-", prefix.trim_end_matches(['-', '.'])));
-    pod["metadata"]["ownerReferences"] = json!([owner.controller_owner_ref()]);
+    pod[Pod::METADATA][ObjectMeta::GENERATE_NAME] = json!(format!("{}-", prefix.trim_end_matches(['-', '.'])));
+    pod[Pod::METADATA][ObjectMeta::OWNER_REFERENCES] = json!([owner.controller_owner_ref()]);
     pod
 }
 

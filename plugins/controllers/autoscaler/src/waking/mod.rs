@@ -6,12 +6,13 @@
 //! The kernel matches selectors with the labels of objects, and a target at zero has no pods. So its autoscaler owns a
 //! ControllerRevision with the labels of the pod template. A change of that revision triggers the Services that select it,
 //! and Services and targets find their autoscalers by its labels, without a list of the namespace.
-use crate::{AUTOSCALERS, target::Target, text, zero};
+use crate::{AUTOSCALERS, target::Target, zero};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Predicate, Query, Snapshot},
     pod_model::well_known::{SERVICE_NAME, SLICE_MANAGED_BY as MANAGED_BY, WAKES},
     serde_json::json,
+    views::{ReplicaSetSpec, ServiceSpec},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +53,7 @@ pub fn publish_labels(autoscaler: &Object, target: Option<&Target<'_>>, snapshot
             requeue_service(&slice, plan);
         }
     }
+
     let Some(target) = target else { return };
     let mut labels = pod_labels(target).clone();
     labels[TARGET] = label_value(target.object.name()).into();
@@ -93,17 +95,20 @@ pub fn reconcile_service(key: &Key, snapshot: &dyn Snapshot, plan: &mut Plan) {
 
 /// Returns the autoscalers that a Service wakes, by their uids.
 fn woken_by(service: &Object, slices: &[Object], snapshot: &dyn Snapshot) -> BTreeMap<String, Object> {
-    let selector = &service.spec()["selector"];
-    let has_address = !matches!(text(&service.spec()["clusterIP"]), "" | "None");
+    let spec = ServiceSpec::new(service.spec());
+    let selector = spec.selector().json();
+    let has_address = !matches!(spec.cluster_ip(), "" | "None");
     let Some(required) = selector.as_object().filter(|labels| has_address && !labels.is_empty()) else {
         return BTreeMap::new();
     };
+
     let is_woken = |autoscaler: &Object| {
         let is_selected = |target: Target<'_>| required.iter().all(|(name, value)| pod_labels(&target)[name] == *value);
         zero::allows_zero(autoscaler)
             && !autoscaler.is_deleting()
             && Target::of(autoscaler, snapshot).is_ok_and(is_selected)
     };
+
     let revisions = revisions(&service.key.namespace, selector, snapshot);
     // A slice stays while its autoscaler's revision is missing.
     let candidates: BTreeSet<Key> = revisions.iter().chain(slices).filter_map(autoscaler_of).collect();
@@ -164,7 +169,8 @@ fn revisions(namespace: &str, labels: &Value, snapshot: &dyn Snapshot) -> Vec<Ob
 }
 
 fn pod_labels<'a>(target: &'a Target<'_>) -> &'a Value {
-    &target.object.spec()["template"]["metadata"]["labels"]
+    let template = ReplicaSetSpec::new(target.object.spec()).template();
+    template.metadata().labels().json()
 }
 
 /// Returns as much of a name as a label can hold.
@@ -173,15 +179,15 @@ fn label_value(name: &str) -> &str {
 }
 
 fn requeue_service(slice: &Object, plan: &mut Plan) {
-    if let Some(name) = slice.json["metadata"]["labels"][SERVICE_NAME].as_str() {
+    if let Some(name) = slice.metadata().labels().get(SERVICE_NAME) {
         plan.requeue_after(&Key::new(SERVICES, &slice.key.namespace, name), 0);
     }
 }
 
 fn autoscaler_of(object: &Object) -> Option<Key> {
-    let mut owners = object.owners().iter();
-    let owner = owners.find(|owner| owner["kind"] == "HorizontalPodAutoscaler")?;
-    Some(Key::new(AUTOSCALERS, &object.key.namespace, text(&owner["name"])))
+    let mut owners = object.metadata().owner_references().iter();
+    let owner = owners.find(|owner| owner.kind() == "HorizontalPodAutoscaler")?;
+    Some(Key::new(AUTOSCALERS, &object.key.namespace, owner.name()))
 }
 
 #[cfg(test)]

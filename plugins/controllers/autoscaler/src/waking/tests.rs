@@ -1,6 +1,6 @@
 //! Changes of objects, with the calls that the kernel makes for the controller's watches.
 use super::*;
-use crate::{Autoscaler, target::DEPLOYMENTS};
+use crate::{Autoscaler, target::DEPLOYMENTS, text};
 use sampan_sdk::controller::{Controller, FakeSnapshot, Watch};
 use std::cell::Cell;
 

@@ -1,10 +1,13 @@
 //! Chooses the pods to delete when a ReplicaSet has too many, in Kubernetes' order (`ActivePodsWithRanks` in
 //! `pkg/controller/controller_utils.go`).
-use crate::pods::{POD, is_live, ready_since};
+use crate::{
+    pods::{POD, is_live, ready_since},
+    spec,
+};
 use sampan_sdk::{
-    Value,
     controller::{Key, Object, Query, Snapshot},
     pod_model::containers::{self, Role},
+    views::{Container, ContainerStatus, PodSpec, PodStatus},
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -28,10 +31,11 @@ pub fn pods_to_delete<'a>(
 ) -> Vec<&'a Object> {
     let mut pods = live.to_vec();
     // If all pods are deleted, in several plans, the order does not matter.
-    if count < pods.len() && set.spec_number("/replicas", 1) > 0 {
-        let (neighbours, restarts) = (pods_by_node(set, live, snapshot), restarts(set, snapshot));
+    if count < pods.len() && spec(set).replicas() > 0 {
+        let neighbours = pods_by_node(set, live, snapshot);
+        let restarts = restarts(set, snapshot);
         pods.sort_by_cached_key(|&pod| {
-            let node = pod.spec()["nodeName"].as_str().filter(|node| !node.is_empty());
+            let node = Some(PodSpec::new(pod.spec()).node_name()).filter(|node| !node.is_empty());
             let started = match pod.phase() {
                 "Pending" => 0,
                 "Unknown" => 1,
@@ -50,6 +54,7 @@ pub fn pods_to_delete<'a>(
             )
         });
     }
+
     pods.truncate(count);
     pods
 }
@@ -75,12 +80,15 @@ fn pods_by_node(set: &Object, live: &[&Object], snapshot: &dyn Snapshot) -> BTre
     let Some(controller) = set.controller() else {
         return nodes;
     };
+
     let mut count = |pod: &Object| {
-        if let Some(node) = pod.spec()["nodeName"].as_str() {
+        let node = PodSpec::new(pod.spec()).node_name();
+        if !node.is_empty() {
             *nodes.entry(node.to_owned()).or_default() += 1;
         }
     };
     live.iter().for_each(|pod| count(pod));
+
     let owned = Query {
         owner: Some(controller.to_owned()),
         ..Query::all("replicasets.apps")
@@ -97,20 +105,22 @@ fn pods_by_node(set: &Object, live: &[&Object], snapshot: &dyn Snapshot) -> BTre
 
 /// Returns the most restarts of a container, and of a sidecar, of each pod that has the labels of the selector.
 fn restarts(set: &Object, snapshot: &dyn Snapshot) -> BTreeMap<Key, (i64, i64)> {
-    let labelled =
-        Query::in_namespace("pods", &set.key.namespace).matching_labels(&set.spec()["selector"]["matchLabels"]);
-    let most = |statuses: &Value, counts: &dyn Fn(&Value) -> bool| {
-        let statuses = statuses.as_array().into_iter().flatten();
-        let counted = statuses.filter(|status| counts(&status["name"]));
-        counted.filter_map(|status| status["restartCount"].as_i64()).max()
-    };
+    let labels = spec(set).selector().match_labels();
+    let labelled = Query::in_namespace("pods", &set.key.namespace).matching_labels(labels.json());
+
     let of = |pod: Object| {
-        let is_sidecar = |name: &Value| {
-            containers::of_json(pod.spec()).any(|(role, container)| role == Role::Sidecar && container["name"] == *name)
+        let is_sidecar = |status: &ContainerStatus<'_>| {
+            containers::of_json(pod.spec())
+                .any(|(role, container)| role == Role::Sidecar && Container::new(container).name() == status.name())
         };
-        let containers = most(&pod.status()["containerStatuses"], &|_| true).unwrap_or(0);
-        let sidecars = most(&pod.status()["initContainerStatuses"], &is_sidecar).unwrap_or(0);
+        let status = PodStatus::new(pod.status());
+        let containers = most_restarts(status.container_statuses().iter());
+        let sidecars = most_restarts(status.init_container_statuses().iter().filter(is_sidecar));
         (pod.key, (containers, sidecars))
     };
     snapshot.list(&labelled.only(CONTAINERS)).into_iter().map(of).collect()
+}
+
+fn most_restarts<'a>(statuses: impl Iterator<Item = ContainerStatus<'a>>) -> i64 {
+    statuses.map(ContainerStatus::restart_count).max().unwrap_or(0)
 }
