@@ -2,7 +2,11 @@
 use sampan_sdk::{
     controller::Object,
     pod_model::containers,
-    serde_json::{Map, Value, json},
+    serde_json::{Value, json},
+    views::{
+        self, Container, ContainerPort, EndpointAddress, EndpointHints, EndpointPort, IntOrString, PodIP, PodSpec,
+        PodStatus, ServicePort, ServiceSpec,
+    },
 };
 use std::net::IpAddr;
 
@@ -19,48 +23,50 @@ pub fn belongs(pod: &Object) -> bool {
 
 impl Endpoint {
     pub fn new(service: &Object, pod: &Object, address: IpAddr, zone: Option<&str>) -> Self {
+        let service_spec = ServiceSpec::new(service.spec());
+        let spec = PodSpec::new(pod.spec());
+        let node = spec.has(PodSpec::NODE_NAME).then(|| spec.node_name());
+
         let serving = pod.has_condition("Ready", "True");
         let terminating = pod.is_deleting();
         // A terminating pod is never ready, unless the Service publishes unready addresses.
-        let ready = service.spec()["publishNotReadyAddresses"] == true || (serving && !terminating);
+        let ready = service_spec.publish_not_ready_addresses() || (serving && !terminating);
         let mut json = json!({
             "addresses": [address.to_string()],
             "conditions": {"ready": ready, "serving": serving, "terminating": terminating},
             "targetRef": {"kind": "Pod", "namespace": pod.key.namespace, "name": pod.name(), "uid": pod.uid()},
         });
-        if let Some(node) = pod.spec()["nodeName"].as_str() {
-            json["nodeName"] = json!(node);
+        if let Some(node) = node {
+            json[views::Endpoint::NODE_NAME] = json!(node);
         }
         if let Some(zone) = zone {
-            json["zone"] = json!(zone);
+            json[views::Endpoint::ZONE] = json!(zone);
         }
+
         // Nodes read the Service itself. These hints are for other proxies.
-        if let Some(preference) = service.spec()["trafficDistribution"].as_str().filter(|_| ready) {
+        if let Some(preference) = service_spec.traffic_distribution().filter(|_| ready) {
             if let Some(zone) = zone {
-                json["hints"]["forZones"] = json!([{"name": zone}]);
+                json[views::Endpoint::HINTS][EndpointHints::FOR_ZONES] = json!([{"name": zone}]);
             }
-            if let Some(node) = pod.spec()["nodeName"]
-                .as_str()
-                .filter(|_| preference == "PreferSameNode")
-            {
-                json["hints"]["forNodes"] = json!([{"name": node}]);
+            if let Some(node) = node.filter(|_| preference == "PreferSameNode") {
+                json[views::Endpoint::HINTS][EndpointHints::FOR_NODES] = json!([{"name": node}]);
             }
         }
+
         // The pod has a DNS name below the Service's, like the pods of a StatefulSet.
-        let hostname = pod.spec()["hostname"].as_str().unwrap_or_default();
-        if !hostname.is_empty() && pod.spec()["subdomain"] == service.name() {
-            json["hostname"] = json!(hostname);
+        if !spec.hostname().is_empty() && spec.subdomain() == service.name() {
+            json[views::Endpoint::HOSTNAME] = json!(spec.hostname());
         }
         Endpoint { json }
     }
 }
 
 fn pod_addresses(pod: &Object) -> Vec<IpAddr> {
-    let status = pod.status();
-    let more = status["podIPs"].as_array().into_iter().flatten().map(|one| &one["ip"]);
+    let status = PodStatus::new(pod.status());
+    let more = status.pod_ips().iter().map(PodIP::ip);
     let mut found: Vec<IpAddr> = Vec::new();
-    for text in std::iter::once(&status["podIP"]).chain(more) {
-        if let Some(Ok(address)) = text.as_str().map(str::parse)
+    for text in std::iter::once(status.pod_ip()).chain(more) {
+        if let Ok(address) = text.parse()
             && !found.contains(&address)
         {
             found.push(address);
@@ -75,15 +81,14 @@ pub fn family(address: IpAddr) -> &'static str {
 
 /// Returns the address families of a Service: those that it defines, or else those of its addresses.
 pub fn families(service: &Object) -> Vec<&'static str> {
-    let spec = service.spec();
-    let texts = |field: &str| spec[field].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let spec = ServiceSpec::new(service.spec());
     let mut families = Vec::from_iter(
         ["IPv4", "IPv6"]
             .into_iter()
-            .filter(|known| texts("ipFamilies").any(|text| text == *known)),
+            .filter(|known| spec.ip_families().contains(known)),
     );
     if families.is_empty() {
-        let own = spec["clusterIP"].as_str().into_iter().chain(texts("clusterIPs"));
+        let own = std::iter::once(spec.cluster_ip()).chain(spec.cluster_ips());
         families.extend(own.filter_map(|text| text.parse().ok()).map(family));
     }
     families
@@ -106,41 +111,39 @@ pub fn addresses(service: &Object, pod: &Object) -> Vec<(&'static str, IpAddr)> 
 
 /// Returns the pod's ports for the Service. A named port that the pod does not have is left out.
 pub fn ports(service: &Object, pod: &Object) -> Value {
-    let ports = service.spec()["ports"].as_array().into_iter().flatten();
+    let ports = ServiceSpec::new(service.spec()).ports().iter();
     ports.filter_map(|port| port_of(port, pod)).collect()
 }
 
-fn port_of(port: &Value, pod: &Object) -> Option<Value> {
-    let protocol = port["protocol"].as_str().unwrap_or("TCP");
-    let number = match &port["targetPort"] {
-        Value::Null => port["port"].as_u64()?,
-        Value::String(name) if !name.is_empty() => named(pod, name, protocol)?,
-        target => target
-            .as_u64()
-            .filter(|number| *number > 0)
-            .or_else(|| port["port"].as_u64())?,
+fn port_of(port: ServicePort<'_>, pod: &Object) -> Option<Value> {
+    let number = match port.target_port() {
+        Some(IntOrString::String(name)) if !name.is_empty() => named(pod, name, port.protocol())?,
+        Some(IntOrString::Int(number)) if number > 0 => number,
+        _ => port.has(ServicePort::PORT).then(|| port.port())?,
     };
-    let mut found = Map::new();
-    found.insert("name".to_owned(), json!(port["name"].as_str().unwrap_or_default()));
-    found.insert("port".to_owned(), json!(number));
-    found.insert("protocol".to_owned(), json!(protocol));
-    if let Some(application) = port["appProtocol"].as_str() {
-        found.insert("appProtocol".to_owned(), json!(application));
+
+    let mut found = json!({"name": port.name(), "port": number, "protocol": port.protocol()});
+    if let Some(application) = port.app_protocol() {
+        found[EndpointPort::APP_PROTOCOL] = json!(application);
     }
-    Some(found.into())
+    Some(found)
 }
 
 /// Returns the number of a named port of the pod's containers or sidecars.
-fn named(pod: &Object, name: &str, protocol: &str) -> Option<u64> {
-    let containers = containers::long_running(pod.spec());
-    let mut ports = containers.flat_map(|container| container["ports"].as_array().into_iter().flatten());
-    let found = ports.find(|port| port["name"] == name && port["protocol"].as_str().unwrap_or("TCP") == protocol);
-    found?["containerPort"].as_u64()
+fn named(pod: &Object, name: &str, protocol: &str) -> Option<i64> {
+    let containers = containers::long_running(pod.spec()).map(Container::new);
+    let mut ports = containers.flat_map(Container::ports);
+    let found = ports.find(|port| port.name() == name && port.protocol() == protocol);
+    found.map(ContainerPort::container_port)
 }
 
 /// Adds the fields that an endpoint has in the same form in a slice and in an Endpoints object.
 pub fn with_shared_fields(mut to: Value, from: &Value) -> Value {
-    for field in ["hostname", "nodeName", "targetRef"] {
+    for field in [
+        EndpointAddress::HOSTNAME.name,
+        EndpointAddress::NODE_NAME.name,
+        EndpointAddress::TARGET_REF.name,
+    ] {
         if !from[field].is_null() {
             to[field] = from[field].clone();
         }

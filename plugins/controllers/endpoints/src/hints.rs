@@ -6,6 +6,7 @@ use sampan_sdk::{
     controller::{Object, Plan, Query, Snapshot},
     pod_model::{quantity, well_known},
     serde_json::json,
+    views::{self, NodeStatus},
 };
 use std::collections::BTreeMap;
 
@@ -27,16 +28,21 @@ pub fn assign(plan: &mut Plan, service: &Object, wanted: &mut Groups, snapshot: 
         return;
     }
     plan.requeue_after(&service.key, REFRESH_MS);
+
     let mut families: BTreeMap<&str, Vec<&mut Value>> = BTreeMap::new();
     for (group, endpoints) in wanted {
         for endpoint in endpoints
             .iter_mut()
-            .filter(|one| one.json["conditions"]["ready"] == true)
+            .filter(|one| views::Endpoint::new(&one.json).conditions().ready() == Some(true))
         {
-            endpoint.json.as_object_mut().map(|fields| fields.remove("hints"));
+            endpoint
+                .json
+                .as_object_mut()
+                .map(|fields| fields.remove(views::Endpoint::HINTS.name));
             families.entry(group.family).or_default().push(&mut endpoint.json);
         }
     }
+
     let cpu = cpu_by_zone(snapshot);
     for (family, ready) in families {
         match cpu.clone().and_then(|cpu| quotas(&cpu, &ready)) {
@@ -58,7 +64,9 @@ fn cpu_by_zone(snapshot: &dyn Snapshot) -> Result<ByZone, String> {
             continue;
         }
         let zone = node.labels().get(ZONE).and_then(Value::as_str).unwrap_or_default();
-        let cpu = node.status()["allocatable"]["cpu"].as_str().unwrap_or_default();
+        let cpu = NodeStatus::new(node.status()).allocatable().json()["cpu"]
+            .as_str()
+            .unwrap_or_default();
         let cpu = quantity::millis(cpu).unwrap_or_default();
         if zone.is_empty() || cpu <= 0 {
             return Err(format!(
@@ -68,6 +76,7 @@ fn cpu_by_zone(snapshot: &dyn Snapshot) -> Result<ByZone, String> {
         }
         *zones.entry(zone.to_owned()).or_default() += i128::from(cpu);
     }
+
     if zones.len() < 2 {
         return Err(
             "Fewer than two zones have a ready node that is no server: use spec.trafficDistribution".to_owned(),
@@ -80,20 +89,24 @@ fn cpu_by_zone(snapshot: &dyn Snapshot) -> Result<ByZone, String> {
 fn quotas(cpu: &ByZone, ready: &[&mut Value]) -> Result<ByZone, String> {
     let mut own = BTreeMap::<&str, usize>::new();
     for endpoint in ready {
-        let zone = endpoint["zone"].as_str();
+        let zone = views::Endpoint::new(endpoint).zone();
         *own.entry(zone.ok_or_else(|| format!("The node of an endpoint lacks the label {ZONE}"))?)
             .or_default() += 1;
     }
-    let (count, total) = (ready.len() as i128, cpu.values().sum::<i128>());
+
+    let count = ready.len() as i128;
+    let total: i128 = cpu.values().sum();
     // The division rounds up.
     let least = |cpu: i128| (count * cpu * 100 - 1) / (total * MAX_LOAD) + 1;
     let mut quotas: ByZone = cpu.iter().map(|(zone, cpu)| (zone.clone(), least(*cpu))).collect();
-    let (needed, zones) = (quotas.values().sum::<i128>(), cpu.len());
+    let needed: i128 = quotas.values().sum();
+    let zones = cpu.len();
     if needed > count {
         return Err(format!(
             "An endpoint would be overloaded: add replicas ({count} endpoints, {zones} zones)"
         ));
     }
+
     for _ in needed..count {
         let lack = |zone: &String, quota: i128| (count * cpu[zone] - quota * total, own.get(zone.as_str()).copied());
         if let Some((_, quota)) = quotas.iter_mut().max_by_key(|(zone, quota)| lack(zone, **quota)) {
@@ -106,17 +119,19 @@ fn quotas(cpu: &ByZone, ready: &[&mut Value]) -> Result<ByZone, String> {
 fn distribute(ready: Vec<&mut Value>, mut quotas: ByZone) {
     let mut spare = Vec::new();
     for endpoint in ready {
-        match quotas.get_mut(endpoint["zone"].as_str().unwrap_or_default()) {
+        let zone = views::Endpoint::new(endpoint).zone().unwrap_or_default();
+        match quotas.get_mut(zone) {
             Some(quota) if *quota > 0 => {
                 *quota -= 1;
-                endpoint["hints"] = json!({"forZones": [{"name": endpoint["zone"]}]});
+                endpoint[views::Endpoint::HINTS] = json!({"forZones": [{"name": zone}]});
             }
             _ => spare.push(endpoint),
         }
     }
+
     let open = quotas.iter().flat_map(|(zone, quota)| (0..*quota).map(move |_| zone));
     for (endpoint, zone) in spare.into_iter().zip(open) {
-        endpoint["hints"] = json!({"forZones": [{"name": zone}]});
+        endpoint[views::Endpoint::HINTS] = json!({"forZones": [{"name": zone}]});
     }
 }
 

@@ -15,6 +15,7 @@ use sampan_sdk::{
     Value,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
     pod_model::well_known::{SERVICE_NAME, SLICE_MANAGED_BY as MANAGED_BY, ZONE},
+    views::{PodSpec, ServiceSpec},
 };
 use std::collections::BTreeMap;
 
@@ -75,7 +76,7 @@ impl Controller for Endpoints {
                 plan.requeue_after(&key_of_service, 0);
             }
         } else if let Some(service) = snapshot.get(key)
-            && service.spec()["type"] != "ExternalName"
+            && ServiceSpec::new(service.spec()).type_() != "ExternalName"
             && !service.is_deleting()
         {
             reconcile(&mut plan, &service, snapshot);
@@ -97,8 +98,8 @@ type Groups = BTreeMap<GroupKey, Vec<Endpoint>>;
 
 fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     let object = snapshot.get(&Key::new(ENDPOINTS, &service.key.namespace, service.name()));
-    let selector = service.spec()["selector"].as_object();
-    let (wanted, manager) = if selector.is_some_and(|labels| !labels.is_empty()) {
+    let selector = ServiceSpec::new(service.spec()).selector();
+    let (wanted, manager) = if !selector.is_empty() {
         let mut wanted = of_pods(service, snapshot);
         subsets::write(plan, service, &wanted, object.as_ref());
         hints::assign(plan, service, &mut wanted, snapshot);
@@ -107,6 +108,7 @@ fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     } else {
         (object.as_ref().map(mirroring::endpoints).unwrap_or_default(), MIRRORED)
     };
+
     let mut existing = snapshot.list(&Query::owned(SLICES, service));
     let is_own = |by: &Value| OWN_NAMES.iter().any(|own| by == *own);
     existing.retain(|slice| slice.labels().get(MANAGED_BY).is_some_and(is_own) && !slice.is_deleting());
@@ -129,7 +131,9 @@ fn add_placeholders(service: &Object, wanted: &mut Groups) {
 
 /// Returns the endpoints of the pods that a Service selects.
 fn of_pods(service: &Object, snapshot: &dyn Snapshot) -> Groups {
-    let taken = Query::in_namespace("pods", &service.key.namespace).matching_labels(&service.spec()["selector"]);
+    let selector = ServiceSpec::new(service.spec()).selector();
+    let taken = Query::in_namespace("pods", &service.key.namespace).matching_labels(selector.json());
+
     let mut zones = BTreeMap::new();
     let mut wanted = Groups::new();
     for pod in snapshot.list(&taken.only(POD)) {
@@ -137,7 +141,7 @@ fn of_pods(service: &Object, snapshot: &dyn Snapshot) -> Groups {
             continue;
         }
         let ports = endpoint::ports(service, &pod).to_string();
-        let node = pod.spec()["nodeName"].as_str().unwrap_or_default();
+        let node = PodSpec::new(pod.spec()).node_name();
         let zone = zones.entry(node.to_owned()).or_insert_with(|| zone_of(node, snapshot));
         for (family, address) in endpoint::addresses(service, &pod) {
             let endpoint = Endpoint::new(service, &pod, address, zone.as_deref());

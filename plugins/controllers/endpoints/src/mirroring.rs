@@ -3,7 +3,13 @@ use crate::{
     GroupKey, Groups,
     endpoint::{Endpoint, family, with_shared_fields},
 };
-use sampan_sdk::{Value, controller::Object, items, pod_model::well_known::SKIP_MIRROR as SKIP, serde_json::json};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    pod_model::well_known::SKIP_MIRROR as SKIP,
+    serde_json::json,
+    views::{EndpointPort, EndpointSubsetPort, Endpoints},
+};
 use std::net::IpAddr;
 
 pub fn endpoints(object: &Object) -> Groups {
@@ -11,20 +17,21 @@ pub fn endpoints(object: &Object) -> Groups {
     if object.labels().get(SKIP).is_some_and(|value| value == "true") {
         return groups;
     }
-    for subset in items(&object.json["subsets"]) {
-        let ports = items(&subset["ports"]).iter().map(port).collect::<Value>().to_string();
-        for (field, ready) in [("addresses", true), ("notReadyAddresses", false)] {
-            for address in items(&subset[field]) {
-                let Some(Ok(ip)) = address["ip"].as_str().map(str::parse::<IpAddr>) else {
+
+    for subset in Endpoints::new(&object.json).subsets() {
+        let ports = subset.ports().iter().map(port).collect::<Value>().to_string();
+        for (addresses, ready) in [(subset.addresses(), true), (subset.not_ready_addresses(), false)] {
+            for address in addresses {
+                let Ok(ip) = address.ip().parse::<IpAddr>() else {
                     continue;
                 };
                 let json = json!({"addresses": [ip.to_string()], "conditions": {"ready": ready}});
-                let json = with_shared_fields(json, address);
-                let (family, ports) = (family(ip), ports.clone());
-                groups
-                    .entry(GroupKey { family, ports })
-                    .or_default()
-                    .push(Endpoint { json });
+                let json = with_shared_fields(json, address.json());
+                let key = GroupKey {
+                    family: family(ip),
+                    ports: ports.clone(),
+                };
+                groups.entry(key).or_default().push(Endpoint { json });
             }
         }
     }
@@ -32,12 +39,11 @@ pub fn endpoints(object: &Object) -> Groups {
 }
 
 /// Returns a port with the defaults of a slice, so that it equals the stored one.
-fn port(port: &Value) -> Value {
-    let (name, protocol) = (port["name"].as_str(), port["protocol"].as_str());
+fn port(port: EndpointSubsetPort<'_>) -> Value {
     let mut json =
-        json!({"name": name.unwrap_or_default(), "port": port["port"], "protocol": protocol.unwrap_or("TCP")});
-    if let Some(application) = port["appProtocol"].as_str() {
-        json["appProtocol"] = json!(application);
+        json!({"name": port.name(), "port": port.json()[EndpointSubsetPort::PORT], "protocol": port.protocol()});
+    if let Some(application) = port.app_protocol() {
+        json[EndpointPort::APP_PROTOCOL] = json!(application);
     }
     json
 }

@@ -5,6 +5,7 @@ use sampan_sdk::{
     Value,
     controller::{Object, Plan},
     serde_json::{self, Map, json},
+    views::{self, EndpointSlice, ServiceSpec},
 };
 use std::collections::BTreeMap;
 
@@ -31,6 +32,7 @@ pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Gro
             None => spare.push(slice),
         }
     }
+
     let labels = labels(service, manager);
     while let Some((group_key, endpoints)) = wanted.pop_first() {
         let slices = held.remove(&group_key).unwrap_or_default();
@@ -42,7 +44,7 @@ pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Gro
         for endpoints in unplaced {
             let reused = spare
                 .iter()
-                .position(|slice| slice.json["addressType"] == group_key.family);
+                .position(|slice| EndpointSlice::new(&slice.json).address_type() == group_key.family);
             match reused.map(|at| spare.remove(at)) {
                 Some(slice) => reuse(plan, &slice, &labels, &group_key, &endpoints),
                 None => create(plan, service, &labels, &group_key, &endpoints),
@@ -67,8 +69,8 @@ fn keep_placeholder(plan: &mut Plan, labels: &Map<String, Value>, slices: &[Obje
 fn group_key(slice: &Object) -> Option<GroupKey> {
     let family = ["IPv4", "IPv6"]
         .into_iter()
-        .find(|family| slice.json["addressType"] == *family)?;
-    let ports = match &slice.json["ports"] {
+        .find(|family| EndpointSlice::new(&slice.json).address_type() == *family)?;
+    let ports = match EndpointSlice::new(&slice.json).ports().json() {
         Value::Null => json!([]).to_string(),
         ports => ports.to_string(),
     };
@@ -81,6 +83,7 @@ fn fill(plan: &mut Plan, labels: &Map<String, Value>, wanted: Vec<Endpoint>, sli
     let order: Vec<String> = wanted.iter().map(|endpoint| identity(&endpoint.json)).collect();
     let mut missing: BTreeMap<String, Value> = wanted.into_iter().map(|one| (identity(&one.json), one.json)).collect();
     let mut held: Vec<Held> = slices.into_iter().map(|slice| hold(slice, &mut missing)).collect();
+
     // The fullest slices come first. If many are nearly empty, only as many as necessary are kept.
     held.sort_by_key(|held| {
         (
@@ -99,6 +102,7 @@ fn fill(plan: &mut Plan, labels: &Map<String, Value>, wanted: Vec<Endpoint>, sli
             plan.delete(&sparse.slice);
         }
     }
+
     let mut rest = order.iter().filter_map(|one| missing.remove(one)).peekable();
     held.sort_by_key(|held| !held.changed);
     for held in &mut held {
@@ -109,6 +113,7 @@ fn fill(plan: &mut Plan, labels: &Map<String, Value>, wanted: Vec<Endpoint>, sli
         }
     }
     held.iter().for_each(|held| update(plan, held, labels));
+
     let mut unplaced = Vec::new();
     while rest.peek().is_some() {
         unplaced.push(rest.by_ref().take(MAX_ENDPOINTS).collect());
@@ -155,7 +160,7 @@ fn update(plan: &mut Plan, held: &Held, labels: &Map<String, Value>) {
 /// Returns a slice with those of its endpoints that are still wanted, in their new state, and removes these from
 /// `missing`.
 fn hold(slice: Object, missing: &mut BTreeMap<String, Value>) -> Held {
-    let before: Vec<Value> = slice.json["endpoints"].as_array().cloned().unwrap_or_default();
+    let before = EndpointSlice::new(&slice.json).endpoints().as_slice();
     let endpoints: Vec<Value> = before
         .iter()
         .filter_map(|endpoint| missing.remove(&identity(endpoint)))
@@ -169,8 +174,12 @@ fn hold(slice: Object, missing: &mut BTreeMap<String, Value>) -> Held {
 
 /// Returns what distinguishes an endpoint from others: its pod, if it has one, and its address.
 fn identity(endpoint: &Value) -> String {
-    let parts = [&endpoint["targetRef"]["uid"], &endpoint["addresses"][0]];
-    parts.map(|part| part.as_str().unwrap_or_default()).join(" ")
+    let endpoint = views::Endpoint::new(endpoint);
+    [
+        endpoint.target_ref().uid(),
+        endpoint.addresses().first().unwrap_or_default(),
+    ]
+    .join(" ")
 }
 
 /// Returns the labels for a slice: the Service's own, and those that identify the slice.
@@ -193,7 +202,7 @@ pub fn replacing(object: &Object, mut labels: Map<String, Value>) -> Map<String,
 pub fn inherited_labels(service: &Object) -> Map<String, Value> {
     let mut labels = service.labels().clone();
     labels.remove(HEADLESS);
-    if service.spec()["clusterIP"] == "None" {
+    if ServiceSpec::new(service.spec()).cluster_ip() == "None" {
         labels.insert(HEADLESS.to_owned(), json!(""));
     }
     labels

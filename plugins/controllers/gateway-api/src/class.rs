@@ -1,10 +1,10 @@
 //! Creates the GatewayClass `sampan`, and accepts the classes that name this controller.
 use crate::{conditions::Conditions, objects::Objects, triggers};
-use gateway_model::{CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, HTTP_ROUTES, items, parents, text};
+use gateway_model::{CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, HTTP_ROUTES, parents};
 use sampan_sdk::{
-    Value,
     controller::{Key, Object, Plan, Query},
     serde_json::json,
+    views::{CustomResourceDefinitionSpec, CustomResourceDefinitionVersion},
 };
 
 pub const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
@@ -26,17 +26,16 @@ const FEATURES: &str = "\
     UDPRoute";
 
 /// Returns the version of a definition in which objects are stored.
-fn stored_version(definition: &Object) -> Option<&Value> {
-    items(&definition.spec()["versions"])
-        .iter()
-        .find(|version| version["storage"] == true)
+fn stored_version(definition: &Object) -> Option<CustomResourceDefinitionVersion<'_>> {
+    let versions = CustomResourceDefinitionSpec::new(definition.spec()).versions();
+    versions.iter().find(|version| version.storage())
 }
 
 fn has_schema(resource: &str, pointer: &str, objects: &Objects<'_>) -> bool {
     let definition = objects.get(&Key::new(DEFINITIONS, "", resource));
     let version = definition.as_deref().and_then(stored_version);
     version.is_some_and(|version| {
-        version["schema"]["openAPIV3Schema"]["properties"]
+        version.schema().open_api_v3_schema()["properties"]
             .pointer(pointer)
             .is_some()
     })
@@ -50,7 +49,7 @@ pub fn create(plan: &mut Plan, objects: &Objects<'_>) {
         return;
     };
     if objects.get(&Key::new(CLASSES, "", CLASS)).is_none() {
-        let class = json!({"apiVersion": format!("{GROUP}/{}", text(&version["name"])), "kind": "GatewayClass",
+        let class = json!({"apiVersion": format!("{GROUP}/{}", version.name()), "kind": "GatewayClass",
             "metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}});
         plan.create(CLASSES, "", class);
     }
@@ -67,6 +66,7 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     if class.spec()["controllerName"] != CONTROLLER {
         return;
     }
+
     let mut conditions = Conditions::new(&class, class.status(), objects);
     conditions.unless("Accepted", parents::parameters_refusal(class.spec()).as_ref());
     let mut status = json!({"conditions": conditions.all});

@@ -6,6 +6,7 @@ use sampan_sdk::{
     controller::{Object, Plan},
     pod_model::conditions,
     serde_json::json,
+    views::Condition,
 };
 
 /// The message of a condition without a problem. It also ends each `Accepted` of a Gateway or ListenerSet, whose status
@@ -30,9 +31,14 @@ impl<'a> Conditions<'a> {
     }
 
     pub fn set(&mut self, kind: &str, status: &str, reason: &str, message: &str) {
-        let condition = json!({"type": kind, "status": status, "reason": reason, "message": message,
-            "observedGeneration": self.generation, "lastTransitionTime": self.now});
-        conditions::set(&mut self.all, condition);
+        let condition = Condition::builder()
+            .type_(kind)
+            .status(status)
+            .reason(reason)
+            .message(message)
+            .observed_generation(self.generation)
+            .last_transition_time(self.now);
+        conditions::set(&mut self.all, condition.build());
     }
 
     /// Sets a condition that is true unless there is a problem.
@@ -47,7 +53,7 @@ impl<'a> Conditions<'a> {
     pub fn only_with(&mut self, kind: &str, problem: Option<&Problem>) {
         match problem {
             Some(problem) => self.set(kind, "True", problem.reason, &problem.message),
-            None => self.all.retain(|condition| condition["type"] != kind),
+            None => self.all.retain(|condition| Condition::new(condition).type_() != kind),
         }
     }
 }

@@ -6,6 +6,7 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object},
     pod_model::conditions,
+    views::Condition,
 };
 
 const CONDITION: &str = "sampan.dev/CertificateProblem";
@@ -18,20 +19,21 @@ pub fn check(parent: &Object, status: &mut Value, objects: &Objects<'_>) -> Opti
             .iter()
             .find(|one| one["name"] == listener["name"]);
         own.and_then(|own| conditions::find(own, "ResolvedRefs"))
-            .is_some_and(|found| found["status"] == "True")
+            .is_some_and(|found| Condition::new(found).status() == "True")
     };
     let listeners = items(&parent.spec()["listeners"]).iter().filter(is_resolved);
-    let (mut problem, mut changes) = (None, Vec::new());
+
+    let mut problem = None;
+    let mut changes = Vec::new();
     for reference in listeners.flat_map(|listener| items(&listener["tls"]["certificateRefs"])) {
-        let (namespace, name) = (
-            reference["namespace"].as_str().unwrap_or(&parent.key.namespace),
-            text(&reference["name"]),
-        );
+        let namespace = reference["namespace"].as_str().unwrap_or(&parent.key.namespace);
+        let name = text(&reference["name"]);
         if let Some(description) = objects.get(&Key::new("secrets", namespace, &format!("{name}/certificate"))) {
             problem = problem.or_else(|| certificates::of_time(name, &description.json, objects.now_ms));
             changes.extend(certificates::next_change(&description.json, objects.now_ms));
         }
     }
+
     let mut conditions = Conditions::new(parent, status, objects);
     conditions.only_with(
         CONDITION,

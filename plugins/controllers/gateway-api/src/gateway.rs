@@ -9,7 +9,7 @@ use gateway_model::{
     Cluster, GATEWAYS, GROUP, Problem, hostnames, items,
     listeners::{self, Listener},
     parents::Parent,
-    text, tls,
+    tls,
 };
 use sampan_sdk::{
     Value,
@@ -17,6 +17,7 @@ use sampan_sdk::{
     ingress_02::{HostName, ListenerProtocol},
     pod_model::conditions,
     serde_json::json,
+    views::{Condition, ServicePort},
 };
 use std::{collections::BTreeSet, rc::Rc};
 
@@ -45,7 +46,9 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         }
         return release(plan, key, objects);
     };
-    let (object, merged) = (gateway.object.clone(), listeners::merge(gateway, objects));
+
+    let object = gateway.object.clone();
+    let merged = listeners::merge(gateway, objects);
     let bound = Vec::from_iter(
         merged
             .iter()
@@ -62,6 +65,7 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         outdated: service::outdated(&object, &ports, objects),
         overlapping: overlapping(&bound),
     };
+
     for (parent, own) in &merged {
         warnings::warn_later(plan, &parent.object, objects);
         let mut status = shared.status(parent, own);
@@ -87,6 +91,7 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
             break;
         }
     }
+
     // The Service has a plan of its own, since a quota that refuses it must not refuse the status. Without listeners it
     // stays as it is, so that a mistake costs no address.
     if plan.writes.is_empty() && !bound.is_empty() && !object.is_deleting() {
@@ -115,7 +120,7 @@ fn release(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     }
     if object
         .condition("Accepted")
-        .is_some_and(|accepted| text(&accepted["message"]).ends_with(CHECKED))
+        .is_some_and(|accepted| Condition::new(accepted).message().ends_with(CHECKED))
     {
         let mut conditions = Conditions::new(&object, &Value::Null, objects);
         for kind in ["Accepted", "Programmed"] {
@@ -169,7 +174,8 @@ fn refusal(parent: &Parent, own: &[Listener]) -> Option<Problem> {
 
 impl Shared<'_> {
     fn status(&self, parent: &Parent, own: &[Listener]) -> Value {
-        let (object, mut refusal) = (&parent.object, refusal(parent, own));
+        let object = &parent.object;
+        let mut refusal = refusal(parent, own);
         let mut conditions = Conditions::new(object, object.status(), self.objects);
         match refusal.clone().or(summary(own, "ListenersNotValid", Listener::problem)) {
             Some(Problem { reason, message }) => {
@@ -178,6 +184,7 @@ impl Shared<'_> {
             }
             None => conditions.unless("Accepted", None),
         }
+
         if object.key.resource == GATEWAYS {
             refusal = refusal.map(|problem| Problem::new("Invalid", &problem.message));
             let of_listeners = summary(own, "ListenersNotResolved", |one| one.unresolved.as_ref());
@@ -188,6 +195,7 @@ impl Shared<'_> {
                 tls::insecure_fallback(object).as_ref(),
             );
         }
+
         let outdated = self.outdated.as_ref().filter(|_| object.key.resource == GATEWAYS);
         conditions.unless("Programmed", refusal.as_ref().or(self.pending.as_ref()).or(outdated));
         let listeners = Vec::from_iter(own.iter().map(|one| self.listener_status(object, one)));
@@ -197,6 +205,7 @@ impl Shared<'_> {
     fn listener_status(&self, object: &Object, listener: &Listener) -> Value {
         let mut known = items(&object.status()["listeners"]).iter();
         let before = known.find(|one| one["name"] == listener.name).unwrap_or(&Value::Null);
+
         let (number, is_udp) = listener.port;
         let port = self
             .service
@@ -205,7 +214,7 @@ impl Shared<'_> {
         let unprogrammed = match (
             listener.problem(),
             &self.pending,
-            port.and_then(|port| port.get("nodePort")),
+            port.filter(|port| port.has(ServicePort::NODE_PORT)),
         ) {
             (Some(problem), ..) => Some(Problem::new("Invalid", &problem.message)),
             (_, Some(problem), _) => Some(Problem::new("Pending", &problem.message)),
@@ -221,15 +230,15 @@ impl Shared<'_> {
                 "a request on a connection of another listener gets status 421",
             )
         });
-        let (conflict, mut conditions) = (
-            listener.conflict.as_ref(),
-            Conditions::new(object, before, self.objects),
-        );
+
+        let conflict = listener.conflict.as_ref();
+        let mut conditions = Conditions::new(object, before, self.objects);
         conditions.unless("Accepted", conflict.or(listener.refusal.as_ref()));
         conditions.unless("Programmed", conflict.or(unprogrammed.as_ref()));
         conditions.unless("ResolvedRefs", listener.unresolved.as_ref());
         conditions.only_with("Conflicted", conflict);
         conditions.only_with("OverlappingTLSConfig", overlap.as_ref());
+
         let kinds = Vec::from_iter(
             listener
                 .route_kinds

@@ -77,7 +77,8 @@ impl Controller for GatewayApi {
     }
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
-        let (mut plan, objects) = (Plan::default(), &Objects::new(snapshot, now_ms));
+        let mut plan = Plan::default();
+        let objects = &Objects::new(snapshot, now_ms);
         let without = |suffix: &str| Key::new(key.resource.trim_end_matches(suffix), &key.namespace, &key.name);
         match key.resource.as_str() {
             _ if key.name.is_empty() => triggers::expand(&mut plan, key, objects),

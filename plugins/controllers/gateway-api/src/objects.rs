@@ -1,9 +1,9 @@
 //! Reads the snapshot of one call.
-use gateway_model::{Cluster, LISTENER_SETS, annotations, backends, items, parents, text};
+use gateway_model::{Cluster, LISTENER_SETS, annotations, backends, parents};
 use sampan_sdk::{
-    Value,
     controller::{Key, Object, Query, Snapshot},
     time,
+    views::{PluginSpec, ServicePort, ServiceSpec},
 };
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
@@ -35,10 +35,10 @@ impl<'a> Objects<'a> {
 }
 
 /// Returns the entry of a Service's `spec.ports`.
-pub fn port_of(service: &Object, number: u16, is_udp: bool) -> Option<&Value> {
+pub fn port_of(service: &Object, number: u16, is_udp: bool) -> Option<ServicePort<'_>> {
     let protocol = if is_udp { "UDP" } else { "TCP" };
-    let mut ports = items(&service.spec()["ports"]).iter();
-    ports.find(|port| port["port"] == number && port["protocol"] == protocol)
+    let mut ports = ServiceSpec::new(service.spec()).ports().iter();
+    ports.find(|port| port.port() == i64::from(number) && port.protocol() == protocol)
 }
 
 impl Cluster for Objects<'_> {
@@ -72,8 +72,8 @@ impl Cluster for Objects<'_> {
         let service = self.get(service)?;
         let port = port_of(&service, port, is_udp)?;
         Some(backends::Port {
-            name: text(&port["name"]).to_owned(),
-            app_protocol: text(&port["appProtocol"]).to_owned(),
+            name: port.name().to_owned(),
+            app_protocol: port.app_protocol().unwrap_or_default().to_owned(),
             restriction: annotations::restriction_of_backend(network_annotations::of(&service.json)),
         })
     }
@@ -92,8 +92,7 @@ impl Cluster for Objects<'_> {
 
     fn has_filter(&self, slot: &str) -> bool {
         let plugins = self.snapshot.list(&Query::all(PLUGINS).with_field("spec.slot", slot));
-        plugins
-            .iter()
-            .any(|plugin| plugin.spec()["world"] == "filter" && plugin.spec()["mode"] == "Active")
+        let mut specs = plugins.iter().map(|plugin| PluginSpec::new(plugin.spec()));
+        specs.any(|spec| spec.world() == "filter" && spec.mode() == "Active")
     }
 }

@@ -6,12 +6,13 @@ use crate::{
 };
 use gateway_model::{
     CONTROLLER, Cluster, GROUP, GRPC_ROUTES, HTTP_ROUTES, Problem, TCP_ROUTES, TLS_POLICIES, UDP_ROUTES, backends,
-    items, parents::Parent, tls,
+    parents::Parent, tls,
 };
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan},
     serde_json::json,
+    views::ServiceSpec,
 };
 use std::collections::BTreeSet;
 
@@ -44,7 +45,12 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
 }
 
 fn target_problem(policy: &Key, service: &Key, port: &str, objects: &Objects<'_>) -> Option<Problem> {
-    let has_port = |service: &Object| items(&service.spec()["ports"]).iter().any(|one| one["name"] == port);
+    let has_port = |service: &Object| {
+        ServiceSpec::new(service.spec())
+            .ports()
+            .iter()
+            .any(|one| one.name() == port)
+    };
     if !objects
         .get(service)
         .is_some_and(|service| port.is_empty() || has_port(&service))

@@ -1,7 +1,7 @@
 //! Keeps the Service through which a Gateway gets its addresses from a load balancer. The nodes' proxies are its endpoints.
 use crate::objects::{Objects, port_of};
 use gateway_model::{
-    Cluster, Problem, items,
+    Cluster, Problem,
     listeners::{Port, port_name},
     parents, text,
 };
@@ -10,13 +10,14 @@ use sampan_sdk::{
     Value,
     controller::{Object, Plan},
     serde_json::json,
+    views::{Condition, LoadBalancerIngress, ObjectMeta, Service, ServiceSpec, ServiceStatus},
 };
 use std::{collections::BTreeSet, rc::Rc};
 
 /// The annotations with the names of the labels and annotations that the Gateway has given. Load balancers add others.
 const GIVEN: [(&str, &str); 2] = [
-    ("labels", "sampan.dev/gateway-labels"),
-    ("annotations", "sampan.dev/gateway-annotations"),
+    (ObjectMeta::LABELS.name, "sampan.dev/gateway-labels"),
+    (ObjectMeta::ANNOTATIONS.name, "sampan.dev/gateway-annotations"),
 ];
 
 /// The limit of a label's value.
@@ -47,18 +48,24 @@ pub fn addresses(gateway: &Object, objects: &Objects<'_>) -> (Vec<Value>, Option
             );
         }
     };
-    let assigned = items(&service.status()["loadBalancer"]["ingress"]);
-    let addresses = Vec::from_iter(assigned.iter().filter_map(|one| match text(&one["ip"]) {
-        "" => Some(json!({"type": "Hostname", "value": one.get("hostname")?})),
-        ip => Some(json!({"type": "IPAddress", "value": ip})),
+
+    let assigned = ServiceStatus::new(service.status()).load_balancer().ingress();
+    let addresses = Vec::from_iter(assigned.iter().filter_map(|one| {
+        match one.ip() {
+            "" => one
+                .has(LoadBalancerIngress::HOSTNAME)
+                .then(|| json!({"type": "Hostname", "value": one.hostname()})),
+            ip => Some(json!({"type": "IPAddress", "value": ip})),
+        }
     }));
+
     let why = service
         .condition(PENDING)
         .map_or("its load balancer has not assigned the address", |pending| {
-            text(&pending["message"])
+            Condition::new(pending).message()
         });
     let requested = parents::requested_addresses(gateway).unwrap_or_default();
-    let is_assigned = |address| assigned.iter().any(|one| text(&one["ip"]).parse() == Ok(address));
+    let is_assigned = |address| assigned.iter().any(|one| one.ip().parse() == Ok(address));
     let problem = if !requested.into_iter().all(is_assigned) {
         problem(
             "AddressNotUsable",
@@ -77,7 +84,8 @@ pub fn addresses(gateway: &Object, objects: &Objects<'_>) -> (Vec<Value>, Option
 /// Returns a problem while the Service differs from what the Gateway asks for, as after a refused update.
 pub fn outdated(gateway: &Object, ports: &BTreeSet<Port>, objects: &Objects<'_>) -> Option<Problem> {
     let service = get(gateway, objects)?;
-    let (wanted, present) = (metadata(gateway, Some(&service)), &service.json["metadata"]);
+    let wanted = metadata(gateway, Some(&service));
+    let present = service.metadata().json();
     let differs = |field: &&str| {
         let mut all = wanted[field].as_object().into_iter().flatten();
         all.any(|(name, value)| present[field][name] != *value)
@@ -85,7 +93,8 @@ pub fn outdated(gateway: &Object, ports: &BTreeSet<Port>, objects: &Objects<'_>)
     let lacks_port = ports
         .iter()
         .any(|&(number, is_udp)| port_of(&service, number, is_udp).is_none());
-    let field = ["labels", "annotations"]
+
+    let field = [ObjectMeta::LABELS.name, ObjectMeta::ANNOTATIONS.name]
         .into_iter()
         .find(differs)
         .or(lacks_port.then_some("ports"))?;
@@ -98,23 +107,25 @@ pub fn outdated(gateway: &Object, ports: &BTreeSet<Port>, objects: &Objects<'_>)
 
 /// Creates or updates the Service. Fields that a user has set, as `loadBalancerSourceRanges`, are kept.
 pub fn write(plan: &mut Plan, gateway: &Object, ports: &BTreeSet<Port>, objects: &Objects<'_>) {
-    let (key, service) = (parents::service_of(&gateway.key), get(gateway, objects));
+    let key = parents::service_of(&gateway.key);
+    let service = get(gateway, objects);
     let ports = Vec::from_iter(ports.iter().map(|&(number, is_udp)| {
         // An existing port keeps its node port, and thereby its connections.
         let known = service.as_ref().and_then(|service| port_of(service, number, is_udp));
         let protocol = if is_udp { "UDP" } else { "TCP" };
         known
-            .cloned()
+            .map(|known| known.json().clone())
             .unwrap_or_else(|| json!({"name": port_name((number, is_udp)), "port": number, "protocol": protocol}))
     }));
+
     let mut wanted = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata(gateway, service.as_deref()),
         "spec": {"ports": ports}});
     if let Some(service) = service {
         plan.patch(&service, wanted);
     } else if objects.get(&key).is_none() {
-        wanted["metadata"]["name"] = key.name.into();
-        wanted["spec"]["type"] = "LoadBalancer".into();
-        wanted["spec"]["ipFamilyPolicy"] = "PreferDualStack".into();
+        wanted[Service::METADATA][ObjectMeta::NAME] = key.name.into();
+        wanted[Service::SPEC][ServiceSpec::TYPE] = "LoadBalancer".into();
+        wanted[Service::SPEC][ServiceSpec::IP_FAMILY_POLICY] = "PreferDualStack".into();
         plan.create("services", &key.namespace, wanted);
     }
 }
@@ -137,10 +148,11 @@ fn metadata(gateway: &Object, service: Option<&Object>) -> Value {
         ),
     ] {
         if value.len() <= MAX_LABEL_BYTES {
-            metadata["labels"][label] = value.into();
+            metadata[ObjectMeta::LABELS][label] = value.into();
         }
     }
-    metadata["annotations"][PROXY] = PROXY_GATEWAY.into();
+
+    metadata[ObjectMeta::ANNOTATIONS][PROXY] = PROXY_GATEWAY.into();
     let requested = Vec::from_iter(
         parents::requested_addresses(gateway)
             .iter()
@@ -148,8 +160,9 @@ fn metadata(gateway: &Object, service: Option<&Object>) -> Value {
             .map(ToString::to_string),
     );
     if !requested.is_empty() {
-        metadata["annotations"][OWN_ADDRESSES] = requested.join(",").into();
+        metadata[ObjectMeta::ANNOTATIONS][OWN_ADDRESSES] = requested.join(",").into();
     }
+
     for (field, record) in GIVEN {
         let names = Vec::from_iter(
             metadata[field]
@@ -166,7 +179,7 @@ fn metadata(gateway: &Object, service: Option<&Object>) -> Value {
         {
             metadata[field][removed] = Value::Null;
         }
-        metadata["annotations"][record] = names.join(",").into();
+        metadata[ObjectMeta::ANNOTATIONS][record] = names.join(",").into();
     }
     metadata
 }

@@ -5,7 +5,10 @@ use crate::objects::{Objects, PLUGINS};
 use gateway_model::{
     Cluster, GATEWAYS, GRANTS, GRPC_ROUTES, HTTP_ROUTES, LISTENER_SETS, ROUTES, TLS_POLICIES, parents,
 };
-use sampan_sdk::controller::{Key, Plan, Query};
+use sampan_sdk::{
+    controller::{Key, Plan, Query},
+    views::PluginSpec,
+};
 
 /// The suffix of the resource in a key that counts the routes of a Gateway or ListenerSet.
 pub const COUNT: &str = "/count";
@@ -109,7 +112,11 @@ pub fn referrers(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
             all(plan, GATEWAYS);
             by_backend("namespace", &key.namespace)
         }
-        PLUGINS if objects.get(key).is_none_or(|plugin| plugin.spec()["world"] == "filter") => {
+        PLUGINS
+            if objects
+                .get(key)
+                .is_none_or(|plugin| PluginSpec::new(plugin.spec()).world() == "filter") =>
+        {
             by_field(&FILTERED, "spec.rules.filters.type", "ExtensionRef")
         }
         _ => Vec::new(),

@@ -3,9 +3,9 @@ use crate::problem::Problem;
 use network_annotations::ingress::may_be_backend;
 use sampan_sdk::{
     controller::{Object, Query, Snapshot},
-    items,
     pod_model::well_known,
     serde_json::json,
+    views::{EndpointSlice, ServiceSpec},
 };
 
 pub const SLICES: &str = "endpointslices.discovery.k8s.io";
@@ -15,18 +15,19 @@ pub const NOT_OF_PODS: &str = "endpointslice.kubernetes.io/managed-by!=endpoints
 
 /// Returns the first address of a Service without a selector that no backend may have.
 pub fn forbidden(service: &Object, snapshot: &dyn Snapshot) -> Option<Problem> {
-    if service.spec()["selector"]
-        .as_object()
-        .is_some_and(|labels| !labels.is_empty())
-    {
+    if !ServiceSpec::new(service.spec()).selector().is_empty() {
         return None;
     }
+
     let labels = json!({well_known::SERVICE_NAME: service.name()});
     let slices = snapshot.list(&Query::in_namespace(SLICES, &service.key.namespace).matching_labels(&labels));
-    let endpoints = slices.iter().flat_map(|slice| items(&slice.json["endpoints"]));
+    let endpoints = slices
+        .iter()
+        .flat_map(|slice| EndpointSlice::new(&slice.json).endpoints());
     // The node of such an endpoint reaches it at another address.
-    let endpoints = endpoints.filter(|one| !(one["addresses"][0] == "127.0.0.1" && one["nodeName"].is_string()));
-    let mut addresses = endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str());
+    let endpoints =
+        endpoints.filter(|one| !(one.addresses().first() == Some("127.0.0.1") && one.node_name().is_some()));
+    let mut addresses = endpoints.filter_map(|endpoint| endpoint.addresses().first());
     let address = addresses.find(|text| text.parse().is_ok_and(|address| !may_be_backend(address)))?;
     Some(Problem {
         reason: "EndpointUnsupported",

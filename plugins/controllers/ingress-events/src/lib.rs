@@ -13,8 +13,9 @@ use network_annotations::hosts::{Claims, Hosts, Id, OWNED_HOSTS};
 use problem::Problem;
 use problems::{CLASSES, Certificates};
 use reach::{GRANTS, Reach};
-use sampan_sdk::controller::{
-    Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description,
+use sampan_sdk::{
+    controller::{Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description},
+    views::Namespace,
 };
 use std::{
     cell::RefCell,
@@ -38,6 +39,25 @@ struct Checked {
     /// The time at which each problem is reported again.
     reported: BTreeMap<Problem, u64>,
     certificates: Certificates,
+}
+
+impl Checked {
+    /// Emits events for the problems that are resolved, new, or due to be repeated.
+    fn report(&mut self, plan: &mut Plan, ingress: &Object, problems: Vec<Problem>, now_ms: u64) {
+        // `sampan status` counts a warning until this event repeats its message.
+        for resolved in self.reported.keys().filter(|problem| !problems.contains(problem)) {
+            plan.normal(ingress, "Resolved", format!("no longer true: {}", resolved.message));
+        }
+
+        self.reported
+            .retain(|problem, again| *again > now_ms && problems.contains(problem));
+        for problem in problems {
+            self.reported.entry(problem).or_insert_with_key(|problem| {
+                plan.warning(ingress, problem.reason, problem.message.clone());
+                now_ms + REPEAT_MS
+            });
+        }
+    }
 }
 
 #[derive(Default)]
@@ -141,7 +161,7 @@ impl IngressEvents {
     /// Follows the record of a Namespace's hosts, and checks the Ingresses that gain or lose one.
     fn read_record(&self, plan: &mut Plan, key: &Key, snapshot: &dyn Snapshot) {
         let namespace = snapshot.get(key).map(|one| one.json).unwrap_or_default();
-        let record = namespace["metadata"]["annotations"][OWNED_HOSTS].as_str();
+        let record = Namespace::new(&namespace).metadata().annotations().get(OWNED_HOSTS);
         let (_, changed) = self
             .hosts
             .borrow_mut()
@@ -167,7 +187,6 @@ impl IngressEvents {
     }
 
     fn check(&self, plan: &mut Plan, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) {
-        let mut all = self.checked.borrow_mut();
         let ingress = snapshot.get(&Key::new(INGRESSES, &key.namespace, &key.name));
         let ingress = ingress.filter(|ingress| !ingress.is_deleting());
         let class = ingress
@@ -178,22 +197,29 @@ impl IngressEvents {
             Some(_) => self.canaries.borrow_mut().insert(key.clone()),
             None => self.canaries.borrow_mut().remove(key),
         };
+
         let has_routes = class == Ok(true) && settings.canary.is_none();
         let mut conflicts = self.conflicts.borrow_mut();
         for other in conflicts.set(key, ingress.as_ref().filter(|_| has_routes)) {
             plan.requeue_after(&other, 0);
         }
-        let (id, mut hosts) = (Id::new(&key.namespace, &key.name), self.hosts.borrow_mut());
+
+        let id = Id::new(&key.namespace, &key.name);
+        let mut hosts = self.hosts.borrow_mut();
         let served = ingress.as_ref().filter(|_| class == Ok(true));
         for other in hosts.set(&id, served.map(|one| Claims::of(&one.json))) {
             plan.requeue_after(&Key::new(CHECKS, &other.namespace, &other.name), 0);
         }
         let unreachable = served.map(|one| self.unreachable(key, one, snapshot));
+
+        let mut all = self.checked.borrow_mut();
         let Some(ingress) = ingress else {
             all.remove(key);
             return;
         };
-        let Checked { reported, certificates } = all.entry(key.clone()).or_default();
+        let checked = all.entry(key.clone()).or_default();
+
+        let certificates = &mut checked.certificates;
         let (mut problems, changes_at) = match class {
             Ok(true) => (
                 problems::of(&ingress, &settings, snapshot, certificates, now_ms),
@@ -211,18 +237,9 @@ impl IngressEvents {
         });
         problems.extend(foreign.or_else(|| conflicts.of(key, &hosts)));
         problems.extend(unreachable.into_iter().flatten());
-        // `sampan status` counts a warning until this event repeats its message.
-        for resolved in reported.keys().filter(|problem| !problems.contains(problem)) {
-            plan.normal(&ingress, "Resolved", format!("no longer true: {}", resolved.message));
-        }
-        reported.retain(|problem, again| *again > now_ms && problems.contains(problem));
-        for problem in problems {
-            reported.entry(problem).or_insert_with_key(|problem| {
-                plan.warning(&ingress, problem.reason, problem.message.clone());
-                now_ms + REPEAT_MS
-            });
-        }
-        if let Some(again) = reported.values().chain(&changes_at).min() {
+
+        checked.report(plan, &ingress, problems, now_ms);
+        if let Some(again) = checked.reported.values().chain(&changes_at).min() {
             plan.requeue_after(key, again - now_ms);
         }
     }

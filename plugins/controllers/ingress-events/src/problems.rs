@@ -8,7 +8,10 @@ use network_annotations::{
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
-    items,
+    views::{
+        HTTPIngressPath, IngressBackend, IngressClassSpec, IngressServiceBackend, IngressSpec, IngressStatus,
+        IngressTLS, ServicePort, ServiceSpec, TypedLocalObjectReference,
+    },
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,31 +76,37 @@ fn restrictions(service: &Object, is_of_canary: bool) -> impl Iterator<Item = Pr
     })
 }
 
-fn paths(ingress: &Object) -> impl Iterator<Item = &Value> {
-    items(&ingress.spec()["rules"])
-        .iter()
-        .flat_map(|rule| items(&rule["http"]["paths"]))
+fn paths(ingress: &Object) -> impl Iterator<Item = HTTPIngressPath<'_>> {
+    spec(ingress).rules().iter().flat_map(|rule| rule.http().paths())
 }
 
-fn backends(ingress: &Object) -> impl Iterator<Item = &Value> {
-    let default = &ingress.spec()["defaultBackend"];
-    [default].into_iter().chain(paths(ingress).map(|path| &path["backend"]))
+fn spec(ingress: &Object) -> IngressSpec<'_> {
+    IngressSpec::new(ingress.spec())
+}
+
+fn backends(ingress: &Object) -> impl Iterator<Item = IngressBackend<'_>> {
+    let default = spec(ingress).default_backend();
+    [default]
+        .into_iter()
+        .chain(paths(ingress).map(HTTPIngressPath::backend))
 }
 
 fn of_resources(ingress: &Object) -> Option<Problem> {
-    let resource = backends(ingress).find_map(|backend| backend.get("resource").filter(|one| one.is_object()))?;
+    let resource = backends(ingress)
+        .map(IngressBackend::resource)
+        .find(|resource| resource.is_set())?;
     Some(Problem {
         reason: "BackendUnsupported",
         message: format!(
             "requests get status 503: the backend {} {} is not a Service: name a Service instead",
-            resource["kind"].as_str().unwrap_or_default(),
-            resource["name"]
+            resource.kind(),
+            resource.json()[TypedLocalObjectReference::NAME]
         ),
     })
 }
 
 fn is_served(class: &Object) -> bool {
-    class.spec()["controller"] == CONTROLLER
+    IngressClassSpec::new(class.spec()).controller() == CONTROLLER
 }
 
 fn class_missing(ingress: &Object, name: &str, classes: &[Object]) -> Problem {
@@ -125,10 +134,10 @@ fn class_missing(ingress: &Object, name: &str, classes: &[Object]) -> Problem {
 
 fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certificates) -> Vec<Problem> {
     let get = |name: &str| snapshot.get(&Key::new("secrets", &ingress.key.namespace, name));
-    let names = items(&ingress.spec()["tls"])
-        .iter()
-        .filter_map(|tls| tls["secretName"].as_str());
-    let (mut known, mut problems) = (std::mem::take(certificates), Vec::new());
+    let names = spec(ingress).tls().iter().map(IngressTLS::secret_name);
+    let mut known = std::mem::take(certificates);
+
+    let mut problems = Vec::new();
     for name in names.filter(|name| !name.is_empty()).collect::<BTreeSet<_>>() {
         let Some(secret) = get(name) else {
             problems.push(Problem {
@@ -137,6 +146,7 @@ fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Cert
             });
             continue;
         };
+
         let description = match known.remove(name) {
             Some((revision, description)) if revision == secret.revision => description,
             _ => get(&format!("{name}/certificate"))
@@ -157,9 +167,9 @@ fn of_certificates(ingress: &Object, known: &Certificates, now_ms: u64) -> Vec<P
     let of_time = known
         .iter()
         .filter_map(|(name, (_, description))| certificates::of_time(name, description, now_ms));
-    let of_hosts = items(&ingress.spec()["tls"]).iter().filter_map(|tls| {
-        let (name, (_, description)) = known.get_key_value(tls["secretName"].as_str()?)?;
-        let mut hosts = items(&tls["hosts"]).iter().filter_map(Value::as_str);
+    let of_hosts = spec(ingress).tls().iter().filter_map(|tls| {
+        let (name, (_, description)) = known.get_key_value(tls.secret_name())?;
+        let mut hosts = tls.hosts().iter();
         hosts.find_map(|host| certificates::of_host(name, description, host))
     });
     of_time
@@ -178,7 +188,10 @@ pub fn next_change(known: &Certificates, now_ms: u64) -> Option<u64> {
 
 /// Returns the time from which an Ingress of another controller counts as not served; `None` if it has an address.
 pub fn unserved_from(ingress: &Object) -> Option<u64> {
-    let has_address = !items(&ingress.status()["loadBalancer"]["ingress"]).is_empty();
+    let has_address = !IngressStatus::new(ingress.status())
+        .load_balancer()
+        .ingress()
+        .is_empty();
     (!has_address).then(|| ingress.created_ms() + ADDRESS_TIMEOUT_MS)
 }
 
@@ -194,26 +207,29 @@ pub fn unserved() -> Problem {
 }
 
 fn of_services(ingress: &Object, settings: &Settings, snapshot: &dyn Snapshot) -> Vec<Problem> {
-    let (mut seen, mut problems) = (BTreeSet::new(), Vec::new());
-    for backend in backends(ingress) {
-        let (name, port) = (&backend["service"]["name"], &backend["service"]["port"]);
-        let (field, wanted) = match port["name"].as_str() {
-            Some(name) if !name.is_empty() => ("name", Value::from(name)),
-            _ => ("port", port["number"].as_i64().unwrap_or_default().into()),
+    let mut seen = BTreeSet::new();
+    let mut problems = Vec::new();
+    for backend in backends(ingress).map(IngressBackend::service) {
+        let name = backend.name();
+        let port = backend.port();
+        let (field, wanted) = match port.name() {
+            "" => (ServicePort::PORT.name, Value::from(port.number())),
+            name => (ServicePort::NAME.name, Value::from(name)),
         };
-        let Some(name) = name.as_str().filter(|name| seen.insert((*name, wanted.to_string()))) else {
+        if !backend.has(IngressServiceBackend::NAME) || !seen.insert((name, wanted.to_string())) {
             continue;
-        };
-        let is_wanted = |port: &Value| port[field] == wanted && port["protocol"].as_str().unwrap_or("TCP") == "TCP";
+        }
         let service = snapshot.get(&Key::new("services", &ingress.key.namespace, name));
         if let Some(service) = &service {
             problems.extend(restrictions(service, settings.canary.is_some()));
             problems.extend(crate::endpoints::forbidden(service, snapshot));
         }
-        let (reason, what) = match service {
+
+        let is_wanted = |port: ServicePort<'_>| port.json()[field] == wanted && port.protocol() == "TCP";
+        let (reason, what) = match service.as_ref().map(|service| ServiceSpec::new(service.spec())) {
             None => ("ServiceMissing", "not found".to_owned()),
-            Some(service) if service.spec()["type"] == "ExternalName" && field == "port" => continue,
-            Some(service) if items(&service.spec()["ports"]).iter().any(is_wanted) => continue,
+            Some(service) if service.type_() == "ExternalName" && port.name().is_empty() => continue,
+            Some(service) if service.ports().iter().any(is_wanted) => continue,
             Some(_) => ("ServicePortMissing", format!("has no TCP port {wanted}")),
         };
         let message = format!("requests get status 503: Service \"{name}\" {what}");

@@ -4,9 +4,9 @@ use network_annotations::backends::{self, NODE_BACKENDS, SHARE_SERVICE, ServiceN
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
-    items,
     pod_model::{cidr, well_known},
     serde_json::json,
+    views::{EndpointSlice, NodeSpec, Service, ServiceSpec},
 };
 use std::{cell::RefCell, collections::BTreeSet, net::IpAddr};
 
@@ -57,15 +57,13 @@ impl<'a> Reach<'a> {
         let port = url.port.unwrap_or(if url.is_https { 443 } else { 80 });
 
         // Only a cluster IP has a fixed set of ports.
-        let lacks_port = |spec: &Value| {
-            let has_address = spec["clusterIP"]
-                .as_str()
-                .is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
-            has_address && items(&spec["ports"]).iter().all(|one| one["port"] != port)
+        let lacks_port = |spec: ServiceSpec<'_>| {
+            let has_address = spec.cluster_ip().parse::<IpAddr>().is_ok();
+            has_address && spec.ports().iter().all(|one| one.port() != i64::from(port))
         };
         let what = match self.service(namespace, name) {
             None => "not found".to_owned(),
-            Some(service) if lacks_port(&service["spec"]) => format!("has no port {port}"),
+            Some(service) if lacks_port(Service::new(&service).spec()) => format!("has no port {port}"),
             Some(_) => return None,
         };
         let message = format!("the login of auth-url fails with status 500: Service {namespace}/{name} {what}");
@@ -92,13 +90,14 @@ impl<'a> Reach<'a> {
         let query = query.matching_selector(crate::endpoints::NOT_OF_PODS);
         let slices = query.map(|query| self.snapshot.list(&query)).unwrap_or_default();
         let written = slices.iter().filter(|slice| !is_of_cluster(slice));
-        let endpoints = written.flat_map(|slice| items(&slice.json["endpoints"]));
+        let endpoints = written.flat_map(|slice| EndpointSlice::new(&slice.json).endpoints());
 
         let service = self.service(namespace, name).unwrap_or_default();
+        let external_name = Service::new(&service).spec().external_name();
         let texts = endpoints
-            .map(|one| &one["addresses"][0])
-            .chain([&service["spec"]["externalName"]]);
-        texts.filter_map(|text| text.as_str()?.parse().ok()).collect()
+            .filter_map(|one| one.addresses().first())
+            .chain([external_name]);
+        texts.filter_map(|text| text.parse().ok()).collect()
     }
 
     fn refusal_of_address(&self, from: &str, address: IpAddr) -> Option<String> {
@@ -109,7 +108,7 @@ impl<'a> Reach<'a> {
         };
         if !with("nodes", "status.addresses.address").is_empty() {
             let namespace = self.snapshot.get(&Key::new("namespaces", "", from));
-            let is_allowed = namespace.is_some_and(|one| one.json["metadata"]["labels"][NODE_BACKENDS] == "true");
+            let is_allowed = namespace.is_some_and(|one| one.metadata().labels().get(NODE_BACKENDS) == Some("true"));
             return (!is_allowed).then(|| {
                 format!("it is a node's: an administrator can run `sampan label namespace {from} {NODE_BACKENDS}=true`")
             });
@@ -127,7 +126,7 @@ impl<'a> Reach<'a> {
                 .iter()
                 .filter(|slice| is_of_cluster(slice))
             {
-                let name = slice.json["metadata"]["labels"][well_known::SERVICE_NAME].as_str();
+                let name = slice.metadata().labels().get(well_known::SERVICE_NAME);
                 services.extend(name.map(|name| Key::new("services", &slice.key.namespace, name)));
             }
             if services.is_empty() {
@@ -143,22 +142,18 @@ impl<'a> Reach<'a> {
 
     fn is_for_pods(&self, address: IpAddr) -> bool {
         let nodes = self.snapshot.list(&Query::all("nodes").only(&["spec.podCIDRs"]));
-        let ranges = nodes.iter().flat_map(|node| items(&node.spec()["podCIDRs"]));
-        ranges
-            .filter_map(|range| cidr::parse(range.as_str()?))
-            .any(|range| range.contains(&address))
+        let ranges = nodes.iter().flat_map(|node| NodeSpec::new(node.spec()).pod_cidrs());
+        ranges.filter_map(cidr::parse).any(|range| range.contains(&address))
     }
 
     fn refusal_of_service(&self, from: &str, Key { namespace, name, .. }: &Key) -> Option<String> {
-        let (service, named) = (
-            self.service(namespace, name).unwrap_or_default(),
-            ServiceName::new(namespace, name),
-        );
-        let shared_with = service["metadata"]["annotations"][SHARE_SERVICE].as_str();
+        let service = self.service(namespace, name).unwrap_or_default();
+        let shared_with = Service::new(&service).metadata().annotations().get(SHARE_SERVICE);
+        let named = ServiceName::new(namespace, name);
         (!named.admits(from, shared_with, self.grants(namespace).iter())).then(|| named.refusal(from))
     }
 }
 
 fn is_of_cluster(slice: &Object) -> bool {
-    backends::is_of_cluster(slice.json["metadata"]["labels"][well_known::SLICE_MANAGED_BY].as_str())
+    backends::is_of_cluster(slice.metadata().labels().get(well_known::SLICE_MANAGED_BY))
 }

@@ -5,8 +5,8 @@ use network_annotations::{
     nginx::{PREFIX, Rules, Settings, path_regex},
 };
 use sampan_sdk::{
-    Value,
     controller::{Key, Object, Query, Snapshot},
+    views::{HTTPIngressPath, IngressSpec},
 };
 
 /// Maximum number of annotations in one event.
@@ -53,17 +53,18 @@ pub fn missing_secrets(ingress: &Object, settings: &Settings, snapshot: &dyn Sna
     problems.collect()
 }
 
-pub fn of_path(path: &Value, settings: &Settings) -> Option<Problem> {
+pub fn of_path(path: HTTPIngressPath<'_>, settings: &Settings) -> Option<Problem> {
+    let text = &path.json()[HTTPIngressPath::PATH];
     let remedy = if settings.uses_regex {
-        path_regex(path["path"].as_str()?).err()?
+        path_regex(text.as_str()?).err()?
     } else {
-        is_pattern(path).then(|| format!("use a Prefix, or set {PREFIX}use-regex"))?
+        is_pattern(path.json()).then(|| format!("use a Prefix, or set {PREFIX}use-regex"))?
     };
     Some(Problem {
         reason: "PathUnsupported",
         message: format!(
             "the path {} is compared as text, not as a pattern, and with a restriction its requests get status 403: {remedy}",
-            path["path"]
+            text
         ),
     })
 }
@@ -72,10 +73,11 @@ pub fn of_canary(canary: &Object, settings: &Settings, snapshot: &dyn Snapshot) 
     settings.canary.as_ref()?;
     let routes = |one: &Object| ingress::routes(one.spec());
     let own = routes(canary);
-    let has_default = |ingress: &Object| ingress.spec()["defaultBackend"].is_object();
+    let has_default = |ingress: &Object| IngressSpec::new(ingress.spec()).default_backend().is_set();
     let mut all = snapshot.list(&Query::in_namespace(INGRESSES, &canary.key.namespace));
     all.retain(|other| !routes(other).is_disjoint(&own) || (own.is_empty() && has_default(other)));
     all.sort_by_key(Object::created_ms);
+
     let (canaries, mains): (Vec<_>, Vec<_>) = all.iter().partition(|one| of(one).canary.is_some());
     let may_inherit = |main: &Object| {
         let filter = canary.annotation(FILTER);

@@ -8,6 +8,7 @@ use sampan_sdk::{
     pod_model::{cidr, conditions},
     serde_json::json,
     time,
+    views::{ClusterRanges, ClusterStatus, Condition, ServiceCIDRSpec, ServiceCIDRStatus, ServiceSpec},
 };
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -29,7 +30,7 @@ const SERVERS: &str = "servers.sampan.dev";
 const DEFAULT_RANGE: &str = "10.96.0.0/12";
 
 /// The feature level from which on the servers store both kinds.
-const LEVEL: u64 = 10;
+const LEVEL: i64 = 10;
 
 /// The resource of the key that compares all Services with all IPAddresses. The key of a deleted Service does not name its
 /// addresses.
@@ -80,16 +81,24 @@ impl Controller for ServiceAddresses {
             plan.requeue_after(&Key::new(ALL, "", ""), delay_ms);
             return Ok(plan);
         }
+
         let clusters = snapshot.list(&Query::all(CLUSTERS));
-        let status = clusters.first().map_or(&Value::Null, Object::status);
-        if status["level"].as_u64() < Some(LEVEL) {
+        let status = ClusterStatus::new(clusters.first().map_or(&Value::Null, Object::status));
+        if status.level() < Some(LEVEL) {
             return Ok(plan);
         }
-        let ranges = status["ranges"]["services"].as_str().unwrap_or(DEFAULT_RANGE);
+
+        let known = status.ranges();
+        let ranges = if known.has(ClusterRanges::SERVICES) {
+            known.services()
+        } else {
+            DEFAULT_RANGE
+        };
         let ranges: Vec<&str> = ranges.split(',').collect();
         let holders = holders(snapshot);
         update_cidrs(&mut plan, &ranges, &holders, snapshot, now_ms);
         update_addresses(&mut plan, &ranges, holders, snapshot);
+
         if plan.writes.len() > MAX_BATCH {
             plan.writes.truncate(MAX_BATCH);
             plan.requeue_after(key, 0);
@@ -113,6 +122,7 @@ fn update_cidrs(plan: &mut Plan, ranges: &[&str], holders: &Holders, snapshot: &
         plan.create(CIDRS, "", cidr.clone());
         cidrs.push(Object::new(Key::new(CIDRS, "", DEFAULT_CIDR), 0, cidr));
     }
+
     let remaining = cidrs.iter().filter(|cidr| !cidr.is_deleting()).flat_map(ranges_of);
     let remaining: Vec<&str> = remaining.chain(ranges.iter().copied()).collect();
     for cidr in &cidrs {
@@ -127,6 +137,7 @@ fn update_cidrs(plan: &mut Plan, ranges: &[&str], holders: &Holders, snapshot: &
             );
             continue;
         }
+
         let own = ranges_of(cidr);
         let mut holders = holders.iter();
         match holders.find(|(address, _)| is_within(&own, **address) && !is_within(&remaining, **address)) {
@@ -143,8 +154,7 @@ fn update_cidrs(plan: &mut Plan, ranges: &[&str], holders: &Holders, snapshot: &
 }
 
 fn ranges_of(cidr: &Object) -> Vec<&str> {
-    let ranges = cidr.spec()["cidrs"].as_array().into_iter().flatten();
-    ranges.filter_map(Value::as_str).collect()
+    ServiceCIDRSpec::new(cidr.spec()).cidrs().to_vec()
 }
 
 fn set_protected(plan: &mut Plan, cidr: &Object, is_protected: bool) {
@@ -157,26 +167,27 @@ fn set_protected(plan: &mut Plan, cidr: &Object, is_protected: bool) {
 }
 
 fn set_ready(plan: &mut Plan, cidr: &Object, (status, reason): (&str, &str), message: &str, now_ms: u64) {
-    if cidr
-        .condition("Ready")
-        .is_none_or(|ready| ready["status"] != status || ready["message"] != message)
-    {
-        let ready = json!({"type": "Ready", "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": time::format(now_ms)});
-        plan.patch_status(cidr, json!({"conditions": conditions::with_last(cidr.status(), ready)}));
+    let known = cidr.condition("Ready").map(Condition::new);
+    if known.is_some_and(|known| known.status() == status && known.message() == message) {
+        return;
     }
+
+    let ready = Condition::builder()
+        .type_("Ready")
+        .status(status)
+        .reason(reason)
+        .message(message)
+        .last_transition_time(time::format(now_ms));
+    let all = conditions::with_last(cidr.status(), ready.build());
+    plan.patch_status(cidr, json!({ServiceCIDRStatus::CONDITIONS: all}));
 }
 
 fn holders(snapshot: &dyn Snapshot) -> Holders {
     let mut holders = Holders::new();
     for service in snapshot.list(&Query::all(SERVICES).only(&["spec.clusterIP", "spec.clusterIPs"])) {
-        let spec = service.spec();
-        let texts = spec["clusterIPs"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .chain([&spec["clusterIP"]]);
-        let addresses = texts.filter_map(|text| text.as_str()?.parse().ok());
+        let spec = ServiceSpec::new(service.spec());
+        let texts = spec.cluster_ips().iter().chain([spec.cluster_ip()]);
+        let addresses = texts.filter_map(|text| text.parse().ok());
         holders.extend(addresses.map(|address| (address, service.key.clone())));
     }
     holders
@@ -196,6 +207,7 @@ fn update_addresses(plan: &mut Plan, ranges: &[&str], mut holders: Holders, snap
             plan.delete(&stored);
         }
     }
+
     for (address, holder) in holders.into_iter().take(MAX_BATCH + 1) {
         let labels = json!({
             "ipaddress.kubernetes.io/ip-family": if address.is_ipv4() { "IPv4" } else { "IPv6" },

@@ -51,6 +51,7 @@ pub(crate) fn check(object: &Object) -> Result<(), Problem> {
         };
         return refuse(format!("{key} is not enforced in metadata.annotations: {remedy}"));
     }
+
     for (key, value) in for_service(object).as_object().into_iter().flatten() {
         if key == FILTER || ingress::meaning(key, text(value)) == Meaning::Restriction {
             return refuse(format!(
@@ -59,6 +60,7 @@ pub(crate) fn check(object: &Object) -> Result<(), Problem> {
             ));
         }
     }
+
     for (index, range) in network_annotations::list(ranges).enumerate() {
         if index == MAX_SOURCE_RANGES {
             return refuse(format!(

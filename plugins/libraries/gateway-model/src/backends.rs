@@ -83,7 +83,8 @@ impl Backend {
         cluster: &dyn Cluster,
     ) -> Result<Self, Problem> {
         let service = references::follow(route, reference, "Service", "InvalidKind", cluster)?;
-        let (port, is_udp) = (reference.port.unwrap_or_default(), traffic == Traffic::Udp);
+        let port = reference.port.unwrap_or_default();
+        let is_udp = traffic == Traffic::Udp;
         let Some(facts) = cluster.service_port(&service, port, is_udp) else {
             let (Key { namespace, name, .. }, protocol) = (service, if is_udp { "UDP" } else { "TCP" });
             let message = format!("Service {namespace}/{name} does not exist, or has no port {port}/{protocol}");
@@ -95,7 +96,8 @@ impl Backend {
     }
 
     fn check_protections(&self, facts: &Port, cluster: &dyn Cluster) -> Result<(), Problem> {
-        let (name, port) = (&self.service.name, self.port);
+        let name = &self.service.name;
+        let port = self.port;
         if let Some(key) = &facts.restriction {
             let message = format!(
                 "Service {name} has the annotation {key}, which may restrict access and is not enforced: replace it with \

@@ -138,7 +138,8 @@ impl<'a> Filters<'a> {
 
 fn header_changes(spec: HeaderModifier<'_>) -> Result<Vec<HeaderChange>, Problem> {
     let header = |one: &NamedValue<'_>| {
-        let (name, value) = (one.name.to_owned(), one.value.unwrap_or_default().to_owned());
+        let name = one.name.to_owned();
+        let value = one.value.unwrap_or_default().to_owned();
         if value.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') {
             return Err(Problem::unsupported(&format!(
                 "a control character in the header {name}"
@@ -218,7 +219,8 @@ fn milliseconds(duration: Option<&str>) -> Result<Option<u32>, Problem> {
     let Some(duration) = duration else {
         return Ok(None);
     };
-    let (mut sum, mut rest) = (0_u32, duration);
+    let mut sum = 0_u32;
+    let mut rest = duration;
     while !rest.is_empty() {
         let (digits, tail) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
         let mut units = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000)].into_iter();
@@ -234,7 +236,8 @@ fn milliseconds(duration: Option<&str>) -> Result<Option<u32>, Problem> {
 pub fn timeouts(spec: &Value) -> Result<Timeouts, Problem> {
     check_fields(spec, "request backendRequest")?;
     let spec: TimeoutsSpec<'_> = read(spec)?;
-    let (request_ms, attempt_ms) = (milliseconds(spec.request)?, milliseconds(spec.backend_request)?);
+    let request_ms = milliseconds(spec.request)?;
+    let attempt_ms = milliseconds(spec.backend_request)?;
     // The proxy's limit for a silent backend must not end a request that the rule allows more time.
     let idle_ms = request_ms.or(attempt_ms).map(|_| 0);
     Ok(Timeouts {

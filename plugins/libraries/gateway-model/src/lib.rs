@@ -17,7 +17,7 @@ pub mod routes;
 pub mod tls;
 
 pub use references::ObjectRef;
-pub use workload::items;
+pub use sampan_sdk::items;
 
 use sampan_sdk::{
     Value,

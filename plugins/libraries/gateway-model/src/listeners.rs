@@ -139,6 +139,7 @@ pub fn merge(gateway: Parent, cluster: &dyn Cluster) -> Vec<(Parent, Vec<Listene
     let sets = cluster.listener_sets(&gateway.object.key).into_iter();
     let mut by_age = BTreeMap::new();
     by_age.extend(sets.map(|set| (precedence(&set), gateway.of_set(set, cluster))));
+
     let mut merged: Vec<(Parent, Vec<Listener>)> = Vec::new();
     // The positions in `merged` of the listener for each host of a port, and under `None` of any at that port.
     let mut taken: BTreeMap<(Port, Option<HostName>), (usize, usize)> = BTreeMap::new();
@@ -149,6 +150,7 @@ pub fn merge(gateway: Parent, cluster: &dyn Cluster) -> Vec<(Parent, Vec<Listene
             .map(|(_, host)| [(one.port, None), (one.port, Some(host))]);
         claims.into_iter().flatten()
     };
+
     for parent in [gateway].into_iter().chain(by_age.into_values()) {
         let specs = items(&parent.object.spec()["listeners"])
             .iter()
@@ -158,6 +160,7 @@ pub fn merge(gateway: Parent, cluster: &dyn Cluster) -> Vec<(Parent, Vec<Listene
             let mut earlier = claims(one).filter_map(|claim| taken.get(&claim));
             one.set_conflict(earlier.find_map(|(parent, index)| one.conflict_with(&merged[*parent].1[*index])));
         }
+
         let conflicts = Vec::from_iter(
             own.iter()
                 .map(|one| own.iter().find_map(|other| one.conflict_with(other))),

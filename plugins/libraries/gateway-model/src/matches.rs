@@ -69,7 +69,8 @@ fn is_regex(kind: Option<&str>) -> Result<bool, Problem> {
 fn named(list: &[NamedValue<'_>], normalize: fn(&str) -> String) -> Result<Vec<NamedMatch>, Problem> {
     let mut all: Vec<NamedMatch> = Vec::new();
     for spec in list {
-        let (name, value) = (normalize(spec.name), spec.value.unwrap_or_default());
+        let name = normalize(spec.name);
+        let value = spec.value.unwrap_or_default();
         if all.iter().all(|known| known.name != name) {
             let value = if is_regex(spec.kind)? {
                 TextMatch::Regex(regex(value)?)
@@ -101,10 +102,9 @@ pub fn http(spec: &Value) -> Result<Match, Problem> {
     if value.len() > MAX_PATH_BYTES || !(value.starts_with('/') || matches!(rank, Rank::Regex)) {
         return Err(Problem::unsupported("this path"));
     }
-    let (headers, queries) = (
-        named(&spec.headers, str::to_ascii_lowercase)?,
-        named(&spec.query_params, str::to_owned)?,
-    );
+
+    let headers = named(&spec.headers, str::to_ascii_lowercase)?;
+    let queries = named(&spec.query_params, str::to_owned)?;
     let mut conditions = Vec::from_iter(spec.method.map(|method| Condition::Method(method.to_owned())));
     let specificity = [rank as usize, length, conditions.len(), headers.len(), queries.len()];
     conditions.extend(headers.into_iter().map(Condition::Header));
@@ -123,6 +123,7 @@ pub fn grpc(spec: &Value) -> Result<Match, Problem> {
     if service.len().max(method.len()) > MAX_PATH_BYTES {
         return Err(Problem::unsupported("a name of this length"));
     }
+
     let is_regex = is_regex(kind)?;
     let or_any = |pattern: &str| {
         regex(if pattern.is_empty() {
@@ -139,6 +140,7 @@ pub fn grpc(spec: &Value) -> Result<Match, Problem> {
         (_, "") => Path::Prefix(format!("/{service}")),
         _ => Path::Exact(format!("/{service}/{method}")),
     };
+
     let mut headers = named(&spec.headers, str::to_ascii_lowercase)?;
     let specificity = [Rank::Grpc as usize, service.len(), method.len(), headers.len(), 0];
     // Such a path would also take the requests for the host's HTTPRoutes.
@@ -158,7 +160,8 @@ pub fn grpc(spec: &Value) -> Result<Match, Problem> {
 
 /// Returns a match for all requests that an invalid one might have matched, with no lower precedence.
 pub fn widened(spec: &Value, is_grpc: bool) -> Option<Match> {
-    let (convert, mut valid) = (if is_grpc { grpc } else { http }, json!({}));
+    let convert = if is_grpc { grpc } else { http };
+    let mut valid = json!({});
     for (field, value) in spec.as_object().into_iter().flatten() {
         let is_valid = |part: Value| convert(&json!({field: part})).is_ok();
         let part = match value {

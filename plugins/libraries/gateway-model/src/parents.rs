@@ -6,6 +6,7 @@ use crate::{
 use sampan_sdk::{
     Value,
     controller::{Key, Object},
+    views::LabelSelector,
 };
 use serde::Deserialize;
 use std::{net::IpAddr, rc::Rc};
@@ -89,7 +90,8 @@ pub fn parameters_refusal(spec: &Value) -> Option<Problem> {
 pub fn requested_addresses(gateway: &Object) -> Result<Vec<IpAddr>, Problem> {
     let mut addresses = Vec::new();
     for address in read::<Vec<NamedValue<'_>>>(&gateway.spec()["addresses"])? {
-        let (kind, value) = (address.kind.unwrap_or("IPAddress"), address.value.unwrap_or_default());
+        let kind = address.kind.unwrap_or("IPAddress");
+        let value = address.value.unwrap_or_default();
         match (kind, value.parse()) {
             ("IPAddress", Ok(address)) => addresses.push(address),
             ("IPAddress", _) if value.is_empty() => {}
@@ -156,15 +158,14 @@ impl Parent {
 
     /// Returns whether `allowedRoutes` or `allowedListeners` select the namespace of an object.
     fn allows(&self, allowed: &Value, default: &str, child: &Object, cluster: &dyn Cluster) -> bool {
-        let (from, selector) = (&allowed["namespaces"]["from"], &allowed["namespaces"]["selector"]);
+        let from = &allowed["namespaces"]["from"];
+        let selector = &allowed["namespaces"]["selector"];
         match from.as_str().unwrap_or(default) {
             "All" => true,
             "Same" => child.key.namespace == self.object.key.namespace,
             "Selector" if selector.is_object() => {
-                let is_empty = items(&selector["matchExpressions"]).is_empty()
-                    && selector["matchLabels"]
-                        .as_object()
-                        .is_none_or(|labels| labels.is_empty());
+                let parts = LabelSelector::new(selector);
+                let is_empty = parts.match_expressions().is_empty() && parts.match_labels().is_empty();
                 let namespace = cluster.get(&Key::new("namespaces", "", &child.key.namespace));
                 is_empty || namespace.is_some_and(|namespace| namespace.matches(selector))
             }
@@ -191,6 +192,7 @@ impl Parent {
             let message = format!("the parent is not accepted: {}", problem.message);
             return Err(Problem::new("NoMatchingParent", &message));
         }
+
         let ObjectRef { section_name, port, .. } = ObjectRef::read(reference)?;
         // Each route comes here, so only the listeners that it names are read. An unreadable one is refused in its own status.
         let named = items(&self.object.spec()["listeners"]).iter().filter(|one| {
@@ -204,6 +206,7 @@ impl Parent {
                 "no listener has this sectionName and port",
             ));
         }
+
         found.retain(|(one, json)| {
             route_kinds(one).0.contains(&kind(route)) && self.allows(&json["allowedRoutes"], "Same", route, cluster)
         });
@@ -211,6 +214,7 @@ impl Parent {
             let message = "no listener allows routes of this kind and namespace: see its protocol and allowedRoutes";
             return Err(Problem::new("NotAllowedByListeners", message));
         }
+
         let own = match items(&route.spec()["hostnames"]) {
             [] => &[Value::Null],
             named => named,

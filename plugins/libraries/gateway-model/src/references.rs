@@ -53,12 +53,14 @@ pub fn follow(
 ) -> Result<Key, Problem> {
     let target = reference.key(&format!("{}s", wanted.to_ascii_lowercase()), from);
     let Key { namespace, name, .. } = &target;
-    let (group, named) = (reference.group.unwrap_or_default(), reference.kind.unwrap_or(wanted));
+    let group = reference.group.unwrap_or_default();
+    let named = reference.kind.unwrap_or(wanted);
     if !group.is_empty() || named != wanted {
         let message = format!("{name} is a {named} of the group \"{group}\", but must be a {wanted} of the group \"\"");
         return Err(Problem::new(wrong_kind, &message));
     }
-    let (own_kind, own_namespace) = (kind(from), from.key.namespace.as_str());
+    let own_kind = kind(from);
+    let own_namespace = from.key.namespace.as_str();
     if namespace == own_namespace {
         return Ok(target);
     }

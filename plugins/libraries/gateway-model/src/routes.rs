@@ -36,11 +36,13 @@ pub struct Resolved<'a> {
 
 /// Resolves a route for each of its parents that Sampan serves.
 pub fn resolve<'a>(route: &'a Object, cluster: &dyn Cluster) -> Vec<Resolved<'a>> {
-    let (mut all, mut bytes) = (Vec::new(), 0_usize);
+    let mut all = Vec::new();
+    let mut bytes = 0_usize;
     for reference in items(&route.spec()["parentRefs"]) {
         let Some(parent) = parents::key(route, reference).and_then(|key| Parent::get(&key, cluster)) else {
             continue;
         };
+
         let attachments = parent.attach(route, reference, cluster).and_then(|attachments| {
             let hosts: usize = attachments.iter().map(|one| one.hostnames.len()).sum();
             bytes = bytes.saturating_add(hosts.saturating_mul(bytes_per_host(route)));
@@ -49,8 +51,10 @@ pub fn resolve<'a>(route: &'a Object, cluster: &dyn Cluster) -> Vec<Resolved<'a>
                 .then_some(attachments)
                 .ok_or_else(|| Problem::new("UnsupportedValue", message))
         });
+
         let convert = |is_passthrough| Rules::new(route, &parent, Traffic::of(route, is_passthrough), cluster);
-        let (rules, mut entries) = (convert(false), Vec::new());
+        let rules = convert(false);
+        let mut entries = Vec::new();
         for attachment in attachments.iter().flatten() {
             if attachment.is_passthrough {
                 convert(true).attach(attachment, &mut entries);
@@ -58,6 +62,7 @@ pub fn resolve<'a>(route: &'a Object, cluster: &dyn Cluster) -> Vec<Resolved<'a>
                 rules.attach(attachment, &mut entries);
             }
         }
+
         let refusal = attachments.err().or(rules.invalid.clone().filter(|_| !rules.has_valid));
         all.push(Resolved {
             reference,
@@ -100,7 +105,8 @@ fn bytes_per_host(route: &Object) -> usize {
         }
     }
     let of_rule = |rule: &Value| {
-        let (matches, own) = (&rule["matches"], size(&rule["matches"]));
+        let matches = &rule["matches"];
+        let own = size(matches);
         own + or_default(matches).len() * (ENTRY_BYTES + size(rule) - own)
     };
     or_default(&route.spec()["rules"]).iter().map(of_rule).sum()
@@ -155,9 +161,11 @@ impl<'a> Rules<'a> {
     }
 
     fn add(&mut self, index: usize, rule: &Value) -> Result<(), Problem> {
-        let (route, is_grpc) = (self.route, self.traffic == Traffic::Grpc);
+        let route = self.route;
+        let is_grpc = self.traffic == Traffic::Grpc;
         let specs = or_default(&rule["matches"]);
         let matches = Vec::from_iter(specs.iter().map(if is_grpc { matches::grpc } else { matches::http }));
+
         let error = Action::respond(
             if is_grpc { 503 } else { 500 },
             "the rule for this request is invalid\n",
@@ -168,6 +176,7 @@ impl<'a> Rules<'a> {
             Some(problem) => Err(problem.clone()),
             None => self.set_action(rule, &mut shared),
         };
+
         let widen = |spec| restricts_access(route, rule).then(|| matches::widened(spec, is_grpc))?;
         let matches = matches
             .into_iter()

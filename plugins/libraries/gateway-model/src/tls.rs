@@ -147,7 +147,8 @@ pub(crate) fn client_validation(
     let Frontend { default, per_port } = match frontend(gateway) {
         Ok(frontend) => frontend,
         Err(problem) => {
-            let (valid, unresolved) = (Vec::new(), Some(problem));
+            let valid = Vec::new();
+            let unresolved = Some(problem);
             return Some((Authorities { valid, unresolved }, ClientValidationMode::Required));
         }
     };
@@ -209,7 +210,8 @@ pub fn policy_for(service: &Key, section: &str, cluster: &dyn Cluster) -> Option
 
 impl Policy {
     pub fn new(policy: &Object, cluster: &dyn Cluster) -> Self {
-        let (spec, validation) = (policy.spec(), &policy.spec()["validation"]);
+        let spec = policy.spec();
+        let validation = &policy.spec()["validation"];
         let mut supported = check_fields(spec, "targetRefs validation options")
             .and(check_fields(&spec["options"], ""))
             .and(check_fields(
@@ -220,6 +222,7 @@ impl Policy {
             supported = Err(problem);
             Validation::default()
         });
+
         let mut authorities = Authorities {
             valid: vec![Authority::System],
             unresolved: None,
@@ -229,6 +232,7 @@ impl Policy {
             "System" => {}
             other => supported = Err(Problem::unsupported(other)),
         }
+
         let names = validation.subject_alt_names.iter().map(|name| match name.kind {
             "URI" => SubjectName::Uri(name.uri.to_owned()),
             _ => SubjectName::Dns(name.hostname.to_owned()),

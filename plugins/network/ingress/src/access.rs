@@ -136,6 +136,7 @@ fn external(ingress: &Parsed, auth: &nginx::ExternalAuth, host: &HostName) -> (E
     };
     let (scheme, usual) = if url.is_https { ("https", 443) } else { ("http", 80) };
     let port = url.port.unwrap_or(usual);
+
     let secret = auth.ca_secret.as_deref().map(|name| ingress.secret(name));
     // Ingresses share the pool of a server only if they trust the same authorities.
     let trusted = secret.iter().map(|one| format!("+ca={}/{}", one.namespace, one.name));
@@ -149,6 +150,7 @@ fn external(ingress: &Parsed, auth: &nginx::ExternalAuth, host: &HostName) -> (E
         }),
         client_certificate: None,
     });
+
     let redirect = (
         "x-auth-request-redirect",
         auth.request_redirect.as_deref().unwrap_or("${request_uri}"),

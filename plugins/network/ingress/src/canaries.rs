@@ -37,6 +37,7 @@ pub fn divide(route: &Route, canary: &Canary, pool: &str) -> Vec<Route> {
         (None, Some(regex)) => vec![(TextMatch::Regex(regex.clone()), canary.total)],
         (None, None) => always_or_never(),
     };
+
     let mut routes = Vec::new();
     let mut add = |condition: Option<Condition>, weight: u32| {
         let mut route = route.clone();
@@ -52,6 +53,7 @@ pub fn divide(route: &Route, canary: &Canary, pool: &str) -> Vec<Route> {
         }
         routes.push(route);
     };
+
     if let Some(name) = &canary.header {
         for (value, weight) in by_header {
             add(

@@ -72,7 +72,8 @@ impl Rule {
 
 impl Parsed {
     pub fn new(name: &NamespacedName, ingress: &Ingress) -> Self {
-        let (spec, annotations) = (&ingress.spec, &ingress.metadata.annotations);
+        let spec = &ingress.spec;
+        let annotations = &ingress.metadata.annotations;
         let all = || annotations.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         let paths = spec.rules.iter().flat_map(|rule| &rule.http.paths);
         let rules = Rules {
@@ -80,9 +81,11 @@ impl Parsed {
             hosts: spec.rules.iter().map(|rule| rule.host.as_str()).collect(),
             paths: paths.count(),
         };
+
         let mut settings = Settings::read(all(), &rules);
         let timeout = annotations.get(TIMEOUT).and_then(|text| text.parse().ok());
         settings.timeout_seconds = timeout.or(settings.timeout_seconds);
+
         // An invalid name must not disable the filter. No filter has this name, so requests are answered with 503.
         let slot = |text: &String| {
             if is_host_name(text) {
@@ -113,6 +116,7 @@ impl Parsed {
             refused: BTreeSet::new(),
             rules: Vec::new(),
         };
+
         let unlisted = parsed.hosts.iter().filter(|host| parsed.is_unlisted(host));
         parsed.unlisted_hosts = unlisted.cloned().collect();
         if spec.rules.is_empty() && spec.default_backend.is_some() {
@@ -124,7 +128,8 @@ impl Parsed {
 
     /// Returns the hosts that it asks for.
     pub fn claims(&self, ingress: &Ingress) -> Claims {
-        let (metadata, spec) = (&ingress.metadata, &ingress.spec);
+        let metadata = &ingress.metadata;
+        let spec = &ingress.spec;
         let shared_with = metadata.annotations.get(SHARE_HOSTS).map(String::as_str);
         let id = Id::new(&self.name.namespace, &self.name.name);
         let held_since = metadata.annotations.get(HELD_SINCE).map(String::as_str);

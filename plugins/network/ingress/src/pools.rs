@@ -55,7 +55,8 @@ impl PoolKey {
     }
 
     pub fn pool(&self, view: &View) -> Pool {
-        let (name, number) = (self.to_string(), self.port.parse().ok());
+        let name = self.to_string();
+        let number = self.port.parse().ok();
         let spec = view.services.get(&self.service).map(|service| &service.spec);
         let is_meant = |port: &&ServicePort| {
             port.protocol == Transport::default() && (Some(port.port) == number || port.name == self.port)
@@ -114,7 +115,8 @@ impl fmt::Display for PoolKey {
 
 /// Returns the pool of a server's name or address. It is empty if the kernel would refuse that.
 pub fn external(name: &str, host: &str, port: u16) -> Pool {
-    let (mut pool, host) = (Pool::new(name, Vec::new()), host.trim_matches(['[', ']', '.']));
+    let mut pool = Pool::new(name, Vec::new());
+    let host = host.trim_matches(['[', ']', '.']);
     match address(host) {
         Some(address) => pool.backends.extend(
             Some(Backend {

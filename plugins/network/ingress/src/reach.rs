@@ -11,6 +11,7 @@ use sampan_sdk::{
     Value,
     ingress_02::{Address, Change, Delta, NamespacedName, Pool, View},
     serde_json,
+    views::Namespace,
 };
 use std::{
     cell::RefCell,
@@ -68,7 +69,9 @@ impl<K: Ord + Clone> Reach<K> {
         let object = || serde_json::from_str::<Value>(json).unwrap_or_default();
 
         if key.resource == "namespaces" {
-            let has_changed = if object()["metadata"]["labels"][NODE_BACKENDS] == "true" {
+            let namespace = object();
+            let labels = Namespace::new(&namespace).metadata().labels();
+            let has_changed = if labels.get(NODE_BACKENDS) == Some("true") {
                 self.reaching_nodes.insert(key.name.clone())
             } else {
                 self.reaching_nodes.remove(&key.name)

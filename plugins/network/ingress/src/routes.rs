@@ -10,7 +10,7 @@ use crate::{
 };
 use network_annotations::ingress::{any_case_regex, literal_prefix, prefix_regex};
 use sampan_sdk::ingress_02::{
-    Access, Action, Entry, Forward, HostName, NamespacedName, Path, Redirect, Route, RouteKey, View,
+    Access, Action, Entry, Forward, HostName, NamespacedName, Path, Pool, Redirect, Route, RouteKey, View,
 };
 use std::collections::BTreeMap;
 
@@ -53,6 +53,7 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
     let Some(ingress) = served.ingresses.get(name) else {
         return entries;
     };
+
     let closure = access::closure(ingress, view);
     let is_open = access::is_open(ingress, view);
     let mut by_host = BTreeMap::from_iter(ingress.hosts.iter().map(|host| (host, Vec::new())));
@@ -61,22 +62,20 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
     }
     // The main Ingress has the routes of a canary.
     let has_routes = ingress.settings.canary.is_none();
+
     for (host, rules) in by_host {
         // Without rules for the host, it is not computed again when these change.
         let affecting = Vec::from_iter(served.affecting.of(host).filter(|_| !rules.is_empty()));
         let covered = affecting
             .iter()
             .flat_map(|one| one.covered_prefixes(host).into_iter().map(|prefix| (prefix, *one)));
-        let (mut access, mut pool) = if closure.is_none() {
+
+        let (mut access, pool) = if closure.is_none() {
             access::of(ingress, host, &affecting, has_tls(ingress, host, served))
         } else {
             Default::default()
         };
-        // Each namespace needs the consent of a login server.
-        if let Some((login, pool)) = access.external.as_mut().zip(pool.as_mut()) {
-            pool.name = pools::of_login(&name.namespace, &pool.name);
-            login.pool.clone_from(&pool.name);
-        }
+        let pool = pool.map(|pool| login_pool(pool, &mut access, &name.namespace));
         entries.extend(pool.map(Entry::Pool));
         let mut builder = Builder {
             ingress,
@@ -91,6 +90,7 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
             affecting,
             entries: &mut entries,
         };
+
         for (number, rule) in rules.into_iter().enumerate() {
             let id = format!("{number:05}");
             if rule.kind == Kind::Challenge {
@@ -107,6 +107,15 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
         }
     }
     entries
+}
+
+/// Gives a namespace its own pool of a login server, since each needs that server's consent.
+fn login_pool(mut pool: Pool, access: &mut Access, namespace: &str) -> Pool {
+    if let Some(login) = &mut access.external {
+        pool.name = pools::of_login(namespace, &pool.name);
+        login.pool.clone_from(&pool.name);
+    }
+    pool
 }
 
 /// Returns whether a host has TLS for an Ingress: by its own `spec.tls`, or because that of another names the host.
@@ -280,7 +289,8 @@ impl Builder<'_> {
 
     /// Applies the filters and redirects of the covered prefixes that a rule overlaps. Returns false if it stays closed.
     fn obey_covered(&mut self, route: &mut Route, rule: &Rule) -> bool {
-        let (own, is_exact) = (&rule.text[..rule.literal_bytes], matches!(rule.path, Path::Exact(_)));
+        let own = &rule.text[..rule.literal_bytes];
+        let is_exact = matches!(rule.path, Path::Exact(_));
         let mut unfiltered = Vec::new();
         for (prefix, other) in &self.covered {
             let is_within = starts_with(&rule.text, prefix);
@@ -310,7 +320,8 @@ impl Builder<'_> {
         if self.closure.is_none() && !self.ingress.is_restricted() {
             return;
         }
-        let (prefix, length) = (literal_prefix(&rule.text), length(rule));
+        let prefix = literal_prefix(&rule.text);
+        let length = length(rule);
         if prefix != rule.text && (rule.kind == Kind::Pattern || self.closure.is_some()) {
             self.add(self.route(id, Stage::Closure, 0, beginning_with(prefix)));
         } else if rule.kind == Kind::ImplementationSpecific && length > 0 {

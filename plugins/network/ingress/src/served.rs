@@ -11,6 +11,7 @@ use sampan_sdk::{
     ingress_02::{Change, Delta, HostName, NamespacedName, View},
     network::Service,
     serde_json,
+    views::Namespace,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,7 +81,7 @@ impl Served {
         }
 
         let namespace = serde_json::from_str::<Value>(json).unwrap_or_default();
-        let record = namespace["metadata"]["annotations"][OWNED_HOSTS].as_str();
+        let record = Namespace::new(&namespace).metadata().annotations().get(OWNED_HOSTS);
         let (hosts, changed) = self.owners.set_record(&key.name, record.unwrap_or_default());
         for host in hosts.iter().filter_map(|host| host_name(host)) {
             self.touch_host(&host, keys);

@@ -8,6 +8,7 @@ use network_annotations::service::{OWN_ADDRESSES, POOL, is_private};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Snapshot},
+    views::{ClusterRanges, ClusterStatus},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +17,10 @@ use std::{
 
 /// The object with the cluster's address ranges, and the ranges that apply if it does not define them.
 const CLUSTER: (&str, &str) = ("clusters.sampan.dev", "cluster");
-const USUAL: [(&str, &str); 2] = [("pods", "10.42.0.0/16"), ("services", "10.96.0.0/12")];
+const USUAL: [(&str, &str); 2] = [
+    (ClusterRanges::PODS.name, "10.42.0.0/16"),
+    (ClusterRanges::SERVICES.name, "10.96.0.0/12"),
+];
 
 /// The addresses that a Service cannot get, each with its user.
 type Taken = BTreeMap<IpAddr, String>;
@@ -58,7 +62,8 @@ impl LoadBalancer {
     /// Checks that no pool overlaps with the ranges of pods and Services.
     pub fn check_no_overlap(&self, snapshot: &dyn Snapshot) -> Result<(), String> {
         let cluster = snapshot.get(&Key::new(CLUSTER.0, "", CLUSTER.1));
-        let said = cluster.map_or(Value::Null, |cluster| cluster.status()["ranges"].clone());
+        let status = cluster.as_ref().map_or(&Value::Null, Object::status);
+        let said = ClusterStatus::new(status).ranges().json();
         for (of, usual) in USUAL {
             let ranges = said[of].as_str().unwrap_or(usual);
             let clash = self
@@ -84,7 +89,8 @@ pub fn allocate(
     pools: &[&Pool],
     snapshot: &dyn Snapshot,
 ) -> Result<BTreeSet<IpAddr>, String> {
-    let (known, families) = (addresses(service), families(service));
+    let known = addresses(service);
+    let families = families(service);
     let mut taken = taken(service, &known, others);
     let announced = Vec::from_iter(pools.iter().copied().filter(|pool| pool.is_announced));
     if !announced.is_empty() {
@@ -93,23 +99,14 @@ pub fn allocate(
             .filter(|address| contains(&announced, *address));
         taken.extend(of_nodes.map(|address| (address, "a node".to_owned())));
     }
+
     for other in others.iter().filter(|other| !addresses(other).is_disjoint(&known)) {
         if age(other) > age(service) && sharing::obstacle(service, other).is_some() {
             plan.requeue_after(&other.key, 0);
         }
     }
-    let mut preferred = Vec::new();
-    for (source, text) in requests::addresses(service) {
-        let asked = check_request(text, pools, &families, &taken, &preferred);
-        match asked.map_err(|why| format!("{source} {text} {why}")) {
-            Ok(address) => preferred.push(address),
-            // An annotation may be left from another cluster, so it takes no working address away.
-            Err(why) if ![requests::FIELD, OWN_ADDRESSES].contains(&source) && !known.is_empty() => {
-                plan.warning(service, "AllocationFailed", why)
-            }
-            Err(why) => return Err(why),
-        }
-    }
+
+    let mut preferred = requested(plan, service, pools, &families, &taken)?;
     let partners = others
         .iter()
         .filter(|other| sharing::obstacle(service, other).is_none());
@@ -119,7 +116,9 @@ pub fn allocate(
         .into_keys()
         .chain(others.iter().flat_map(requests::parsed))
         .collect();
-    let (mut given, mut missing) = (BTreeSet::new(), Vec::new());
+
+    let mut given = BTreeSet::new();
+    let mut missing = Vec::new();
     for is_v6 in families {
         let has = preferred.iter().copied().find(|address| address.is_ipv6() == is_v6);
         match has.or_else(|| pools.iter().find_map(|pool| pool.free(is_v6, &reserved))) {
@@ -127,16 +126,40 @@ pub fn allocate(
             None => missing.push(is_v6),
         }
     }
+
     let why = Vec::from_iter(missing.iter().map(|is_v6| lacks(pools, *is_v6))).join("; ");
     if given.is_empty() {
         return Err(why);
     }
     // With `PreferDualStack`, one family is enough.
-    let needs_all = service.spec()["ipFamilyPolicy"] == "RequireDualStack";
+    let needs_all = crate::spec(service).ip_family_policy() == Some("RequireDualStack");
     if missing.iter().any(|is_v6| needs_all || has_family(pools, *is_v6)) {
         plan.warning(service, "AllocationFailed", why);
     }
     Ok(given)
+}
+
+/// Returns the addresses that a Service requests and can get.
+fn requested(
+    plan: &mut Plan,
+    service: &Object,
+    pools: &[&Pool],
+    families: &[bool],
+    taken: &Taken,
+) -> Result<Vec<IpAddr>, String> {
+    let mut granted = Vec::new();
+    for (source, text) in requests::addresses(service) {
+        let asked = check_request(text, pools, families, taken, &granted);
+        match asked.map_err(|why| format!("{source} {text} {why}")) {
+            Ok(address) => granted.push(address),
+            // An annotation may be left from another cluster, so it takes no working address away.
+            Err(why) if ![requests::FIELD, OWN_ADDRESSES].contains(&source) && !addresses(service).is_empty() => {
+                plan.warning(service, "AllocationFailed", why)
+            }
+            Err(why) => return Err(why),
+        }
+    }
+    Ok(granted)
 }
 
 fn contains(pools: &[&Pool], address: IpAddr) -> bool {

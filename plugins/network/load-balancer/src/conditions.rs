@@ -4,7 +4,12 @@ use crate::{
     holders::{self, Port},
 };
 use network_annotations::service::{ANNOUNCED, PENDING};
-use sampan_sdk::{Value, controller::Object, serde_json::json, time};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    serde_json::json,
+    views::{Condition, ServiceStatus},
+};
 use std::{collections::BTreeSet, net::IpAddr};
 
 #[derive(Default)]
@@ -27,21 +32,21 @@ impl Conditions {
             (ANNOUNCED, "Allocated", listed(&self.announced)),
             (PENDING, "AllocationFailed", self.pending.clone()),
         ] {
-            let known = service.condition(kind).and_then(|found| found["message"].as_str());
+            let known = service.condition(kind).map(|found| Condition::new(found).message());
             if known.unwrap_or_default() == message {
                 continue;
             }
+
             // A merge patch replaces the whole list.
-            let before = patch.get("conditions").unwrap_or(&service.status()["conditions"]);
+            let before = patch
+                .get(ServiceStatus::CONDITIONS.name)
+                .unwrap_or(ServiceStatus::new(service.status()).conditions());
             let mut all = before.as_array().cloned().unwrap_or_default();
-            all.retain(|condition| condition["type"] != kind);
+            all.retain(|condition| Condition::new(condition).type_() != kind);
             if !message.is_empty() {
-                all.push(
-                    json!({"type": kind, "status": "True", "reason": reason, "message": message,
-                    "lastTransitionTime": time::format(now_ms)}),
-                );
+                all.push(holders::condition(kind, reason, &message, now_ms));
             }
-            patch["conditions"] = json!((!all.is_empty()).then_some(all));
+            patch[ServiceStatus::CONDITIONS] = json!((!all.is_empty()).then_some(all));
         }
         patch
     }

@@ -2,7 +2,10 @@
 //!
 //! Nodes serve a Service at the addresses of its status, and clients remember addresses for a while. So the status names
 //! these addresses in a condition, which the nodes read too.
-use sampan_sdk::controller::Object;
+use sampan_sdk::{
+    controller::Object,
+    views::{Condition, NodeSpec},
+};
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// The type of the condition. Its message is the addresses, separated by commas.
@@ -20,7 +23,7 @@ pub struct NodeAddresses {
 impl NodeAddresses {
     pub fn insert(&mut self, node: &Object, address: IpAddr) {
         self.all.insert(address);
-        if node.spec()["unschedulable"] != true {
+        if !NodeSpec::new(node.spec()).unschedulable() {
             self.schedulable.insert(address);
         }
     }
@@ -40,7 +43,9 @@ impl NodeAddresses {
 
 /// Returns the addresses that a Service has besides those of `status.loadBalancer`.
 pub fn recorded(service: &Object) -> BTreeSet<IpAddr> {
-    let message = service.condition(CONDITION).and_then(|found| found["message"].as_str());
+    let message = service
+        .condition(CONDITION)
+        .map(|found| Condition::new(found).message());
     let texts = message.unwrap_or_default().split(',');
     texts.filter_map(|text| text.parse().ok()).collect()
 }

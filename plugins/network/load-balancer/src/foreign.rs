@@ -1,7 +1,10 @@
 //! Recognises the Services that another load balancer serves, such as a cloud's or MetalLB.
 use crate::{LoadBalancer, addresses, nodes, sharing};
 use network_annotations::service::{SERVED_BY_OTHER, is_served};
-use sampan_sdk::controller::{Object, Plan, Snapshot};
+use sampan_sdk::{
+    controller::{Object, Plan, Snapshot},
+    views::{LoadBalancerIngress, ServiceStatus},
+};
 use std::net::IpAddr;
 
 /// The finalizer that a cloud-controller-manager adds before it creates a load balancer.
@@ -10,23 +13,18 @@ const CLOUD_FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 impl LoadBalancer {
     /// Returns whether a Service's addresses are for another controller to write.
     pub fn is_foreign(&self, service: &Object, snapshot: &dyn Snapshot) -> bool {
-        let class = service.spec()["loadBalancerClass"].as_str().unwrap_or_default();
+        let class = crate::spec(service).load_balancer_class().unwrap_or_default();
         if !class.is_empty() {
             return !is_served(class);
         }
-        let listed = || {
-            service.status()["loadBalancer"]["ingress"]
-                .as_array()
-                .into_iter()
-                .flatten()
-        };
-        let mut finalizers = service.json["metadata"]["finalizers"].as_array().into_iter().flatten();
+
+        let listed = || ServiceStatus::new(service.status()).load_balancer().ingress().iter();
         // This plugin writes no other mode. A mark alone may have come with a manifest from another cluster.
-        let is_marked = listed().any(|one| one["ipMode"] != "VIP")
-            || finalizers.any(|one| one == CLOUD_FINALIZER)
+        let is_marked = listed().any(|one| one.ip_mode() != Some("VIP"))
+            || service.metadata().finalizers().contains(CLOUD_FINALIZER)
             || sharing::annotation(service, &SERVED_BY_OTHER).is_some();
         self.requires_class
-            || listed().any(|one| one["hostname"].is_string())
+            || listed().any(|one| one.has(LoadBalancerIngress::HOSTNAME))
             || (is_marked && self.unknown_address(service, snapshot).is_some())
     }
 

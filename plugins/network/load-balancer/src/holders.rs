@@ -1,13 +1,14 @@
 //! Decides which Service has a port of the nodes: the first that got it. Its status records each port as a condition,
 //! since the addresses there are gone while no node is ready or has an endpoint. The ingress of each node reads these
 //! conditions, too.
-use crate::{addresses, age, cordons, ingresses, planned::Planned};
+use crate::{addresses, age, cordons, ingresses, planned::Planned, spec};
 use sampan_sdk::{
     Value,
-    controller::{Object, Plan, Query, Snapshot},
-    items,
+    controller::{Key, Object, Plan, Query, Snapshot},
+    pod_model::conditions,
     serde_json::json,
     time,
+    views::{Condition, Field, NodeAddress, NodeStatus, ServicePort, ServiceStatus},
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -24,15 +25,26 @@ const PREFIX: &str = "ports.sampan.dev/";
 const RETRY_MS: u64 = 60_000;
 
 fn port_of(condition: &Value) -> Option<Port> {
-    let (protocol, number) = condition["type"].as_str()?.strip_prefix(PREFIX)?.split_once('-')?;
+    let (protocol, number) = Condition::new(condition)
+        .type_()
+        .strip_prefix(PREFIX)?
+        .split_once('-')?;
     Some((number.parse().ok()?, protocol.to_owned()))
 }
 
 pub fn recorded(service: &Object) -> BTreeSet<Port> {
-    items(&service.status()["conditions"])
-        .iter()
-        .filter_map(port_of)
-        .collect()
+    conditions::all(service.status()).iter().filter_map(port_of).collect()
+}
+
+/// Returns a condition of a Service that holds from now on.
+pub fn condition(kind: &str, reason: &str, message: &str, now_ms: u64) -> Value {
+    Condition::builder()
+        .type_(kind)
+        .status("True")
+        .reason(reason)
+        .message(message)
+        .last_transition_time(time::format(now_ms))
+        .build()
 }
 
 /// Returns the patch of a status that records exactly these ports.
@@ -41,35 +53,36 @@ pub fn record(service: &Object, held: &BTreeSet<Port>, now_ms: u64) -> Value {
     if before == *held {
         return json!({});
     }
+
     let stays = |condition: &&Value| port_of(condition).is_none_or(|port| held.contains(&port));
-    let mut conditions: Vec<Value> = items(&service.status()["conditions"])
+    let mut conditions: Vec<Value> = conditions::all(service.status())
         .iter()
         .filter(stays)
         .cloned()
         .collect();
     conditions.extend(held.difference(&before).map(|(number, protocol)| {
-        json!({"type": format!("{PREFIX}{protocol}-{number}"), "status": "True", "reason": "Allocated",
-            "message": format!("The Service holds port {number}/{protocol} of the nodes"),
-            "lastTransitionTime": time::format(now_ms)})
+        let message = format!("The Service holds port {number}/{protocol} of the nodes");
+        condition(&format!("{PREFIX}{protocol}-{number}"), "Allocated", &message, now_ms)
     }));
-    json!({"conditions": (!conditions.is_empty()).then_some(conditions)})
+    json!({ServiceStatus::CONDITIONS: (!conditions.is_empty()).then_some(conditions)})
 }
 
-fn parsed<'a>(texts: impl Iterator<Item = &'a Value>) -> BTreeSet<IpAddr> {
-    texts.filter_map(|text| text.as_str()?.parse().ok()).collect()
+fn parsed<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<IpAddr> {
+    texts.filter_map(|text| text.parse().ok()).collect()
 }
 
 fn external_addresses(service: &Object) -> BTreeSet<IpAddr> {
-    parsed(items(&service.spec()["externalIPs"]).iter())
+    parsed(spec(service).external_ips().iter())
 }
 
 /// Returns the ports that a Service holds. Older versions did not record them: without a record, a Service that has an address of
 /// a node holds all its ports.
 fn held_by(service: &Object, of_nodes: &BTreeSet<IpAddr>) -> BTreeSet<Port> {
-    if service.spec()["type"] != "LoadBalancer" {
+    if spec(service).type_() != "LoadBalancer" {
         return BTreeSet::new();
     }
-    let (wanted, recorded) = (ports(service, "port"), recorded(service));
+    let wanted = ports(service);
+    let recorded = recorded(service);
     if recorded.is_empty() && !addresses(service).is_disjoint(of_nodes) {
         return wanted;
     }
@@ -91,10 +104,11 @@ pub fn check(
     planned: &Planned<Port>,
     snapshot: &dyn Snapshot,
 ) -> (BTreeSet<Port>, Option<String>) {
-    let of_nodes = nodes.iter().flat_map(|node| items(&node.status()["addresses"]));
-    let of_nodes = parsed(of_nodes.map(|address| &address["address"]));
+    let of_nodes = nodes.iter().flat_map(|node| NodeStatus::new(node.status()).addresses());
+    let of_nodes = parsed(of_nodes.map(NodeAddress::address));
     let mut held = held_by(service, &of_nodes);
-    let new = &ports(service, "port") - &held;
+    let new = &ports(service) - &held;
+
     let mut why = None;
     let others = other_services(service, snapshot);
     for (mut asked, other) in planned.of(&others).into_iter().zip(others) {
@@ -105,21 +119,22 @@ pub fn check(
             taken.extend(&theirs & &held);
             held = &held - &theirs;
         }
-        asked.extend(ports(&other, "nodePort"));
+        asked.extend(node_ports(&other));
         if !external_addresses(&other).is_disjoint(&of_nodes) {
-            asked.extend(ports(&other, "port"));
+            asked.extend(ports(&other));
         }
         if why.is_none() && !asked.is_disjoint(&new) {
             plan.requeue_after(&service.key, RETRY_MS);
             taken.extend(&asked & &new);
         }
         if let Some((number, protocol)) = taken.first() {
-            let (namespace, name) = (&other.key.namespace, other.name());
+            let Key { namespace, name, .. } = &other.key;
             why.get_or_insert(format!(
                 "port {number}/{protocol} of the nodes is that of the Service {namespace}/{name}"
             ));
         }
     }
+
     let why = why.or_else(|| of_ingress(&new, nodes, snapshot));
     (held, why.map(|why| format!("{why}: {INSTEAD}")))
 }
@@ -133,15 +148,15 @@ fn of_ingress(wanted: &BTreeSet<Port>, nodes: &[Object], snapshot: &dyn Snapshot
             .any(|is_v6| crate::address_of(node, *is_v6).is_some())
     };
     let listed = nodes.iter().filter(is_reachable).filter_map(|node| {
-        let own = items(&node.status()["daemonEndpoints"]["ports"])
-            .iter()
-            .filter(|own| own["name"] == "ingress");
-        let mut numbers = own.filter_map(|own| own["port"].as_u64());
+        let own = NodeStatus::new(node.status()).daemon_endpoints().ports().iter();
+        let own = own.filter(|own| own.name() == "ingress");
+        let mut numbers = own.filter_map(|own| u64::try_from(own.port()).ok());
         Some((
             node,
             numbers.find(|number| wanted.contains(&(*number, "TCP".to_owned())))?,
         ))
     });
+
     let is_ready = |node: &Object| node.has_condition("Ready", "True");
     let (node, number) = listed.min_by_key(|(node, _)| !is_ready(node))?;
     let message = format!("port {number}/TCP of node {} is used by its ingress", node.name());
@@ -150,20 +165,20 @@ fn of_ingress(wanted: &BTreeSet<Port>, nodes: &[Object], snapshot: &dyn Snapshot
 
 /// Emits an event if another Service has a port at one of a Service's `externalIPs`, by the order of the plugin `service`.
 pub fn check_external(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
-    let (own, wanted) = (external_addresses(service), ports(service, "port"));
+    let own = external_addresses(service);
     if own.is_empty() {
         return;
     }
+
+    let wanted = ports(service);
     let taken = other_services(service, snapshot).into_iter().find_map(|other| {
         let mut theirs = &addresses(&other) | &cordons::recorded(&other);
         if age(&other) < age(service) {
             theirs.extend(external_addresses(&other));
         }
-        let (address, (number, protocol)) = (
-            (&theirs & &own).pop_first()?,
-            (&ports(&other, "port") & &wanted).pop_first()?,
-        );
-        let (namespace, name) = (&other.key.namespace, other.name());
+        let address = (&theirs & &own).pop_first()?;
+        let (number, protocol) = (&ports(&other) & &wanted).pop_first()?;
+        let Key { namespace, name, .. } = &other.key;
         Some(format!(
             "port {number}/{protocol} of {address} is that of the Service {namespace}/{name}: use another port"
         ))
@@ -173,14 +188,20 @@ pub fn check_external(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot
     }
 }
 
-/// Returns the ports of a Service, or its node ports.
-pub fn ports(service: &Object, field: &str) -> BTreeSet<Port> {
-    let ports = service.spec()["ports"].as_array();
-    let one = |port: &Value| {
-        let protocol = port["protocol"].as_str().unwrap_or("TCP").to_owned();
-        Some((port[field].as_u64()?, protocol))
-    };
-    ports.into_iter().flatten().filter_map(one).collect()
+pub fn ports(service: &Object) -> BTreeSet<Port> {
+    numbers(service, ServicePort::PORT)
+}
+
+pub fn node_ports(service: &Object) -> BTreeSet<Port> {
+    numbers(service, ServicePort::NODE_PORT)
+}
+
+/// Returns the numbers in a field of the ports that have it.
+fn numbers(service: &Object, field: Field<ServicePort<'_>, i64>) -> BTreeSet<Port> {
+    let ports = spec(service).ports().iter();
+    ports
+        .filter_map(|port| Some((port.json()[field].as_u64()?, port.protocol().to_owned())))
+        .collect()
 }
 
 #[cfg(test)]

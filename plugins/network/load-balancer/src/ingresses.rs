@@ -9,6 +9,7 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Query, Snapshot},
     serde_json::json,
+    views::{IngressLoadBalancerIngress, IngressStatus, LoadBalancerIngress, NodeCondition, ServiceStatus},
 };
 
 pub const RESOURCE: &str = "ingresses.networking.k8s.io";
@@ -32,17 +33,18 @@ pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot) {
         return;
     }
     let wanted = of_service(snapshot).unwrap_or_else(|| of_nodes(snapshot));
-    let known = ingress.status()["loadBalancer"]["ingress"].as_array();
-    if known.map_or(&[][..], Vec::as_slice) != wanted {
+    let known = IngressStatus::new(ingress.status()).load_balancer().ingress();
+    if known.as_slice() != wanted {
         plan.patch_status(ingress, json!({"loadBalancer": {"ingress": wanted}}));
     }
 }
 
 fn of_service(snapshot: &dyn Snapshot) -> Option<Vec<Value>> {
     let service = snapshot.get(&service())?;
-    let mut listed = service.status()["loadBalancer"]["ingress"].as_array()?.clone();
+    let listed = ServiceStatus::new(service.status()).load_balancer().ingress();
+    let mut listed = listed.as_slice().to_vec();
     for fields in listed.iter_mut().filter_map(Value::as_object_mut) {
-        fields.retain(|name, _| name == "ip" || name == "hostname");
+        fields.retain(|name, _| name == LoadBalancerIngress::IP.name || name == LoadBalancerIngress::HOSTNAME.name);
     }
     (service.annotation(PROXY) == Some(PROXY_INGRESS) && !listed.is_empty()).then_some(listed)
 }
@@ -51,7 +53,7 @@ fn of_nodes(snapshot: &dyn Snapshot) -> Vec<Value> {
     let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.unschedulable", "status"]));
     let is_closed = |node: &Object| {
         node.condition("NetworkDegraded")
-            .is_some_and(|found| found["reason"] == "IngressUnavailable")
+            .is_some_and(|found| NodeCondition::new(found).reason() == "IngressUnavailable")
     };
     let mut addresses = NodeAddresses::default();
     for node in nodes.iter().filter(|node| takes_traffic(node) && !is_closed(node)) {
@@ -59,7 +61,9 @@ fn of_nodes(snapshot: &dyn Snapshot) -> Vec<Value> {
         own.for_each(|address| addresses.insert(node, address));
     }
     let listed = addresses.listed().into_iter();
-    listed.map(|address| json!({"ip": address.to_string()})).collect()
+    listed
+        .map(|address| IngressLoadBalancerIngress::builder().ip(address.to_string()).build())
+        .collect()
 }
 
 /// Returns whether the nodes serve any Ingress.

@@ -28,6 +28,7 @@ use sampan_sdk::{
     Value, check_keys,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
     serde_json::json,
+    views::{LoadBalancerIngress, LoadBalancerStatus, NodeStatus, ServiceSpec, ServiceStatus},
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -105,7 +106,8 @@ impl LoadBalancer {
     fn service(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot, now_ms: u64) {
         nodes::check_asked(plan, service, snapshot);
         holders::check_external(plan, service, snapshot);
-        let is_load_balancer = service.spec()["type"] == "LoadBalancer";
+
+        let is_load_balancer = spec(service).type_() == "LoadBalancer";
         let is_foreign = is_load_balancer && self.is_foreign(service, snapshot);
         let needs_slices = is_foreign && service.annotation(PROXY).is_some();
         slices::reconcile(plan, service, needs_slices, snapshot);
@@ -116,7 +118,9 @@ impl LoadBalancer {
             // Present addresses are kept until the configuration is corrected.
             return plan.warning(service, "AllocationFailed", why);
         }
-        let (known, mut conditions) = (addresses(service), Conditions::default());
+
+        let known = addresses(service);
+        let mut conditions = Conditions::default();
         let wanted = self.choose(plan, service, &mut conditions, snapshot);
         let given = wanted.clone().unwrap_or_default();
         if given != known {
@@ -128,22 +132,26 @@ impl LoadBalancer {
         if let Err(why) = &wanted {
             plan.warning(service, "AllocationFailed", why.clone());
         }
+
         // A port beside others' may have become free. The former ports are not always recorded, so this is assumed.
         let shares = self.pools_for(service).is_empty() || sharing::has_key(service);
         let frees_port = shares && given == known && !self.waits(service);
         if frees_port || !known.is_subset(&given) || !holders::recorded(service).is_subset(&conditions.held) {
             self.wake_waiting(plan, &service.key, snapshot);
         }
+
         if service.annotation(PROXY).is_some() && (given.is_empty() || !requests::parsed(service).is_subset(&given)) {
             let cause = plan.events.last().map(|event| event.message.clone());
             conditions.pending = cause.unwrap_or_else(|| update_message(&given));
         } else if service.annotation(PROXY).is_some() {
             conditions.pending = nodes::unannounced(&conditions.announced, snapshot).unwrap_or_default();
         }
+
         let mut status = conditions.patch(service, now_ms);
         if given != known {
-            let one = |address: &IpAddr| json!({"ip": address.to_string(), "ipMode": "VIP"});
-            status["loadBalancer"] = json!({"ingress": wanted.is_ok().then(|| Vec::from_iter(given.iter().map(one)))});
+            let one = |address: &IpAddr| LoadBalancerIngress::builder().ip(address.to_string()).ip_mode("VIP");
+            let listed = wanted.is_ok().then(|| Vec::from_iter(given.iter().map(one)));
+            status[ServiceStatus::LOAD_BALANCER] = LoadBalancerStatus::builder().ingress(listed).build();
             if wanted.is_ok() {
                 plan.normal(service, "UpdatedLoadBalancer", update_message(&given));
             }
@@ -161,6 +169,7 @@ impl LoadBalancer {
     ) -> Result<BTreeSet<IpAddr>, String> {
         requests::refusal(service).map_or(Ok(()), Err)?;
         self.check_pool_name(plan, service)?;
+
         let pools = self.pools_for(service);
         if !pools.is_empty() {
             let mut others = others(service, snapshot);
@@ -171,6 +180,7 @@ impl LoadBalancer {
             conditions.announced.extend(given.iter().filter(is_announced));
             return Ok(given);
         }
+
         if service.annotation(PROXY) == Some(PROXY_INGRESS) {
             return Err(
                 "an address for Ingresses needs a pool in the configuration of the plugin load-balancer".to_owned(),
@@ -187,8 +197,8 @@ impl LoadBalancer {
     /// Removes the plugin's conditions from a Service that it does not serve, and the addresses from a former load balancer.
     fn release(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot, now_ms: u64) {
         let mut status = Conditions::default().patch(service, now_ms);
-        if service.spec()["type"] != "LoadBalancer" && !addresses(service).is_empty() {
-            status["loadBalancer"] = json!({"ingress": null});
+        if spec(service).type_() != "LoadBalancer" && !addresses(service).is_empty() {
+            status[ServiceStatus::LOAD_BALANCER] = json!({LoadBalancerStatus::INGRESS: null});
         }
         if status != json!({}) {
             plan.patch_status(service, status);
@@ -208,11 +218,16 @@ impl LoadBalancer {
 
     /// Returns whether a Service lacks an address: it has none, not a requested one, or not one for each of its families that its pools have.
     fn waits(&self, service: &Object) -> bool {
-        let (known, pools) = (addresses(service), self.pools_for(service));
+        let known = addresses(service);
+        let pools = self.pools_for(service);
         let lacks = |is_v6| allocation::has_family(&pools, is_v6) && known.iter().all(|one| one.is_ipv6() != is_v6);
         let is_missing = |asked: &IpAddr| self.pool_of(*asked).is_some() && !known.contains(asked);
         known.is_empty() || requests::parsed(service).iter().any(is_missing) || families(service).into_iter().any(lacks)
     }
+}
+
+fn spec(service: &Object) -> ServiceSpec<'_> {
+    ServiceSpec::new(service.spec())
 }
 
 fn update_message(addresses: &BTreeSet<IpAddr>) -> String {
@@ -225,19 +240,15 @@ fn update_message(addresses: &BTreeSet<IpAddr>) -> String {
 
 /// Returns the address families of a Service; true stands for IPv6.
 fn families(service: &Object) -> Vec<bool> {
-    let said = service.spec()["ipFamilies"].as_array();
-    let said: Vec<bool> = said.into_iter().flatten().map(|family| family == "IPv6").collect();
+    let said = spec(service).ip_families();
+    let said: Vec<bool> = said.iter().map(|family| family == "IPv6").collect();
     if said.is_empty() { vec![false] } else { said }
 }
 
 /// Returns the addresses of a Service.
 fn addresses(service: &Object) -> BTreeSet<IpAddr> {
-    let ingress = service.status()["loadBalancer"]["ingress"].as_array();
-    let addresses = ingress
-        .into_iter()
-        .flatten()
-        .filter_map(|one| one["ip"].as_str()?.parse().ok());
-    addresses.collect()
+    let listed = ServiceStatus::new(service.status()).load_balancer().ingress();
+    listed.iter().filter_map(|one| one.ip().parse().ok()).collect()
 }
 
 fn load_balancers() -> Query {
@@ -254,7 +265,7 @@ fn others(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
 
 /// Returns a key that sorts Services by age, the oldest first.
 fn age(service: &Object) -> (String, String, String) {
-    let made = service.json["metadata"]["creationTimestamp"].as_str();
+    let made = service.metadata().creation_timestamp();
     let made = made.unwrap_or_default().to_owned();
     (made, service.key.namespace.clone(), service.key.name.clone())
 }
@@ -267,11 +278,11 @@ fn takes_traffic(node: &Object) -> bool {
 /// Returns the address at which a node is reached from outside the cluster: the external one if it has one, otherwise
 /// the internal one. A node on the loopback has no internal one that other machines reach.
 fn address_of(node: &Object, is_v6: bool) -> Option<IpAddr> {
-    let all = node.status()["addresses"].as_array()?;
+    let all = NodeStatus::new(node.status()).addresses();
     let of = |kind: &str| {
-        let mut of_kind = all.iter().filter(|address| address["type"] == kind);
+        let mut of_kind = all.iter().filter(|address| address.type_() == kind);
         of_kind.find_map(|address| {
-            let address: IpAddr = address["address"].as_str()?.parse().ok()?;
+            let address: IpAddr = address.address().parse().ok()?;
             (address.is_ipv6() == is_v6 && !address.is_loopback()).then_some(address)
         })
     };

@@ -4,16 +4,16 @@ use crate::{
     SLICES, address_of,
     cordons::NodeAddresses,
     families,
-    holders::{self, INSTEAD, Port, ports},
+    holders::{self, INSTEAD, Port, node_ports, ports},
     planned::Planned,
-    takes_traffic,
+    spec, takes_traffic,
 };
 use network_annotations::service::{EXCLUDED_NODE, PROXY};
 use sampan_sdk::{
-    Value,
     controller::{Object, Plan, Query, Snapshot},
     pod_model::well_known,
     serde_json::json,
+    views::{EndpointSlice, List, NodeSpec, NodeStatus},
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -28,12 +28,13 @@ pub fn addresses(
     planned: &Planned<Port>,
     snapshot: &dyn Snapshot,
 ) -> Result<NodeAddresses, String> {
-    let wanted = ports(service, "port");
+    let wanted = ports(service);
     let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.podCIDR", "spec.unschedulable", "status"]));
     let (kept, conflict) = holders::check(plan, service, &nodes, planned, snapshot);
     *held = kept;
     conflict.map_or(Ok(()), Err)?;
-    let local = service.spec()["externalTrafficPolicy"] == "Local" && service.annotation(PROXY).is_none();
+
+    let local = spec(service).external_traffic_policy() == "Local" && service.annotation(PROXY).is_none();
     let with_endpoints = if local {
         endpoints_nodes(service, snapshot)
     } else {
@@ -41,7 +42,8 @@ pub fn addresses(
     };
     let serves = |node: &Object| takes_traffic(node) && (!local || with_endpoints.contains(node.name()));
     let families = families(service);
-    let (mut given, mut taken, mut unreachable) = (NodeAddresses::default(), None, None);
+
+    let mut given = NodeAddresses::default();
     let is_away = |node: &&Object| !node.has_condition("Ready", "True") && !node.labels().contains_key(EXCLUDED_NODE);
     for node in nodes
         .iter()
@@ -52,6 +54,9 @@ pub fn addresses(
             .away
             .extend(families.iter().filter_map(|is_v6| address_of(node, *is_v6)));
     }
+
+    let mut taken = None;
+    let mut unreachable = None;
     for node in nodes.into_iter().filter(serves) {
         let mut own = families.iter().filter_map(|is_v6| address_of(&node, *is_v6)).peekable();
         if own.peek().is_none() {
@@ -63,6 +68,7 @@ pub fn addresses(
             None => own.for_each(|address| given.insert(&node, address)),
         }
     }
+
     match taken.map(|why| format!("{why}: {INSTEAD}")).or(unreachable) {
         Some(why) if given.all.is_empty() => return Err(why),
         Some(why) => plan.warning(service, "AllocationFailed", why),
@@ -79,12 +85,12 @@ pub fn addresses(
 pub fn unannounced(addresses: &BTreeSet<IpAddr>, snapshot: &dyn Snapshot) -> Option<String> {
     let fields = &["metadata", "spec.podCIDR", "status.conditions", "status.failures"];
     let mut nodes = (!addresses.is_empty()).then(|| snapshot.list(&Query::all("nodes").only(fields)))?;
-    nodes.retain(|node| takes_traffic(node) && !node.spec()["podCIDR"].is_null());
+    nodes.retain(|node| takes_traffic(node) && NodeSpec::new(node.spec()).has(NodeSpec::POD_CIDR));
     addresses.iter().map(IpAddr::to_string).find_map(|address| {
         let cause = |node: &Object| {
-            let mut failures = node.status()["failures"].as_array()?.iter();
-            let failure = failures.find(|one| one["reason"] == "NotAnnounced" && one["address"] == *address)?;
-            Some(format!("node {}: {}", node.name(), failure["message"].as_str()?))
+            let mut failures = NodeStatus::new(node.status()).failures().iter();
+            let failure = failures.find(|one| one.reason() == "NotAnnounced" && one.address() == address)?;
+            Some(format!("node {}: {}", node.name(), failure.message()))
         };
         let causes: Vec<String> = nodes.iter().map(cause).collect::<Option<_>>()?;
         Some(format!("no node can announce {address} ({})", causes.first()?))
@@ -93,22 +99,21 @@ pub fn unannounced(addresses: &BTreeSet<IpAddr>, snapshot: &dyn Snapshot) -> Opt
 
 pub fn all_addresses(snapshot: &dyn Snapshot) -> BTreeSet<IpAddr> {
     let nodes = snapshot.list(&Query::all("nodes").only(&["status.addresses"]));
-    let all = nodes
-        .iter()
-        .filter_map(|node| node.status()["addresses"].as_array())
-        .flatten();
-    all.filter_map(|own| own["address"].as_str()?.parse().ok()).collect()
+    nodes.iter().flat_map(own_addresses).collect()
+}
+
+fn own_addresses(node: &Object) -> impl Iterator<Item = IpAddr> {
+    let own = NodeStatus::new(node.status()).addresses().iter();
+    own.filter_map(|own| own.address().parse().ok())
 }
 
 /// Returns a message if other machines cannot reach a node, since it is on the loopback. Any other address of it is for
 /// its pods.
 pub fn on_loopback(node: &Object) -> Option<String> {
-    let own = node.status()["addresses"].as_array()?.iter();
-    let own: Vec<IpAddr> = own.filter_map(|own| own["address"].as_str()?.parse().ok()).collect();
-    let address = own.iter().find(|address| address.is_loopback())?;
+    let address = own_addresses(node).find(IpAddr::is_loopback)?;
     let name = node.name();
     // Without root a node has no addresses for pods, and does not even serve Services to itself.
-    if node.spec()["podCIDR"].is_null() {
+    if !NodeSpec::new(node.spec()).has(NodeSpec::POD_CIDR) {
         return Some(format!(
             "node {name} runs without root, so the Service is not served there: start `sampan up` on that machine \
              as root"
@@ -138,22 +143,23 @@ pub fn refused_by(node: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
         let query = Query::all("services").with_field(path, value);
         snapshot.list(&query.only(&["spec.externalIPs", "spec.ports"]))
     };
-    let (status, mut found) = (node.status(), Vec::new());
-    for own in status["addresses"].as_array().into_iter().flatten() {
-        if let Some(address) = own["address"].as_str() {
-            found.extend(with("spec.externalIPs", address));
-        }
+
+    let status = NodeStatus::new(node.status());
+    let mut found = Vec::new();
+    for own in status.addresses() {
+        found.extend(with("spec.externalIPs", own.address()));
     }
-    for own in status["daemonEndpoints"]["ports"].as_array().into_iter().flatten() {
-        found.extend(with("spec.ports.nodePort", &own["port"].to_string()));
+    for own in status.daemon_endpoints().ports() {
+        found.extend(with("spec.ports.nodePort", &own.port().to_string()));
     }
+
     found.retain(|service| AskedPorts::of(service).is_some_and(|asked| asked.taken_by(node).is_some()));
     found
 }
 
 /// The ports that a Service requests by `externalIPs` and as node ports.
 struct AskedPorts<'a> {
-    external_ips: Vec<&'a Value>,
+    external_ips: List<'a, &'a str>,
     /// The ports at the external addresses.
     ports: BTreeSet<Port>,
     node_ports: BTreeSet<Port>,
@@ -162,20 +168,20 @@ struct AskedPorts<'a> {
 impl<'a> AskedPorts<'a> {
     /// Returns `None` if the Service requests none.
     fn of(service: &'a Object) -> Option<Self> {
-        let external_ips: Vec<&Value> = service.spec()["externalIPs"].as_array().into_iter().flatten().collect();
-        let node_ports = ports(service, "nodePort");
+        let external_ips = spec(service).external_ips();
+        let node_ports = node_ports(service);
         let asks = !external_ips.is_empty() || !node_ports.is_empty();
         asks.then(|| AskedPorts {
             external_ips,
-            ports: ports(service, "port"),
+            ports: ports(service),
             node_ports,
         })
     }
 
     /// Returns a message if a node itself listens on one of the ports.
     fn taken_by(&self, node: &Object) -> Option<String> {
-        let mut own = node.status()["addresses"].as_array().into_iter().flatten();
-        let is_named = own.any(|own| self.external_ips.contains(&&own["address"]));
+        let mut own = NodeStatus::new(node.status()).addresses().iter();
+        let is_named = own.any(|own| self.external_ips.contains(own.address()));
         let at_address = is_named.then(|| listens(node, &self.ports)).flatten();
         at_address.or_else(|| listens(node, &self.node_ports))
     }
@@ -183,11 +189,12 @@ impl<'a> AskedPorts<'a> {
 
 /// Returns a message if a node itself listens on one of these ports.
 fn listens(node: &Object, ports: &BTreeSet<Port>) -> Option<String> {
-    let own = node.status()["daemonEndpoints"]["ports"].as_array()?;
+    let own = NodeStatus::new(node.status()).daemon_endpoints().ports();
     own.iter().find_map(|own| {
-        let port = (own["port"].as_u64()?, own["protocol"].as_str()?.to_owned());
+        let port = (u64::try_from(own.port()).ok()?, own.protocol().to_owned());
         let (number, protocol) = ports.get(&port)?;
-        let (node, part) = (node.name(), own["name"].as_str()?);
+        let node = node.name();
+        let part = own.name();
         Some(format!(
             "port {number}/{protocol} of node {node} is used by its {part}, so the Service is not served there"
         ))
@@ -202,9 +209,9 @@ fn endpoints_nodes(service: &Object, snapshot: &dyn Snapshot) -> BTreeSet<String
         .only(&["endpoints"]);
     let mut nodes = BTreeSet::new();
     for slice in snapshot.list(&slices) {
-        for endpoint in slice.json["endpoints"].as_array().into_iter().flatten() {
-            if endpoint["conditions"]["ready"] != false
-                && let Some(node) = endpoint["nodeName"].as_str()
+        for endpoint in EndpointSlice::new(&slice.json).endpoints() {
+            if endpoint.conditions().ready() != Some(false)
+                && let Some(node) = endpoint.node_name()
             {
                 nodes.insert(node.to_owned());
             }

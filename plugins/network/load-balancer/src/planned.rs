@@ -2,7 +2,7 @@
 //! Services would all get the same free one, and clients would reach another's until that was corrected.
 use sampan_sdk::{
     controller::{Key, Object},
-    serde_json::json,
+    views::{LoadBalancerIngress, LoadBalancerStatus, Service, ServiceStatus},
 };
 use std::{
     cell::RefCell,
@@ -46,8 +46,11 @@ impl Planned<IpAddr> {
         for (new, service) in self.of(services).into_iter().zip(services) {
             if !new.is_empty() {
                 let all = &crate::addresses(service) | &new;
-                service.json["status"]["loadBalancer"]["ingress"] =
-                    all.iter().map(|ip| json!({"ip": ip.to_string()})).collect();
+                let listed = all
+                    .iter()
+                    .map(|ip| LoadBalancerIngress::builder().ip(ip.to_string()).build());
+                let status = &mut service.json[Service::STATUS];
+                status[ServiceStatus::LOAD_BALANCER][LoadBalancerStatus::INGRESS] = listed.collect();
             }
         }
     }

@@ -32,7 +32,7 @@ pub fn obstacle(service: &Object, other: &Object) -> Option<String> {
     if own.is_none() || own != key(other, &service.key.namespace) {
         return Some(format!("to share it, give both the same {}", METALLB_SHARING[0]));
     }
-    if let Some((number, protocol)) = (&ports(service, "port") & &ports(other, "port")).first() {
+    if let Some((number, protocol)) = (&ports(service) & &ports(other)).first() {
         return Some(format!("both have the port {number}/{protocol}"));
     }
     // One node gets all connections to an address, so it needs the endpoints of both.
@@ -45,6 +45,6 @@ pub fn obstacle(service: &Object, other: &Object) -> Option<String> {
 }
 
 fn local_pods(service: &Object) -> Option<(&String, &Value)> {
-    let spec = service.spec();
-    (spec["externalTrafficPolicy"] == "Local").then_some((&service.key.namespace, &spec["selector"]))
+    let spec = crate::spec(service);
+    (spec.external_traffic_policy() == "Local").then_some((&service.key.namespace, spec.selector().json()))
 }

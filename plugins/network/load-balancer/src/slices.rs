@@ -5,6 +5,7 @@ use sampan_sdk::{
     controller::{Object, Plan, Query, Snapshot},
     pod_model::well_known::SLICE_MANAGED_BY as MANAGED_BY,
     serde_json::json,
+    views::EndpointSlice,
 };
 
 const MANAGER: &str = "load-balancer.sampan.dev";
@@ -17,11 +18,16 @@ pub fn reconcile(plan: &mut Plan, service: &Object, is_wanted: bool, snapshot: &
     let mut existing = snapshot.list(&Query::owned(SLICES, service).matching_labels(&json!({MANAGED_BY: MANAGER})));
     existing.retain(|slice| !slice.is_deleting());
     for is_v6 in families(service).into_iter().filter(|_| is_wanted) {
-        let (family, endpoints) = (if is_v6 { "IPv6" } else { "IPv4" }, endpoints(is_v6, snapshot));
+        let endpoints = endpoints(is_v6, snapshot);
         if endpoints.is_empty() {
             continue;
         }
-        if let Some(index) = existing.iter().position(|slice| slice.json["addressType"] == family) {
+
+        let family = if is_v6 { "IPv6" } else { "IPv4" };
+        if let Some(index) = existing
+            .iter()
+            .position(|slice| EndpointSlice::new(&slice.json).address_type() == family)
+        {
             plan.patch(&existing.remove(index), json!({"endpoints": endpoints}));
         } else {
             let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",

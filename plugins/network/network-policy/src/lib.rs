@@ -94,7 +94,8 @@ impl Network for NetworkPolicy {
 
 impl NetworkPolicy {
     fn by_node(&self, pair: &Pair<'_, Node>, in_use: &BTreeSet<NamespacedName>, view: &View, keys: &mut BTreeSet<Key>) {
-        let (mut known, ports) = (self.proxy_ports.borrow_mut(), view.ingress_ports(pair.name));
+        let mut known = self.proxy_ports.borrow_mut();
+        let ports = view.ingress_ports(pair.name);
         let has_other_ports = known.remove(pair.name).unwrap_or_default() != ports;
         known.extend((!ports.is_empty()).then(|| (pair.name.clone(), ports.to_vec())));
 
@@ -219,7 +220,9 @@ fn of_pod(name: &NamespacedName, pod: &Pod, view: &View) -> Option<Entry> {
                 .collect(),
         )
     };
-    let (mut ingress, mut egress) = (rules(Direction::Ingress), rules(Direction::Egress));
+
+    let mut ingress = rules(Direction::Ingress);
+    let mut egress = rules(Direction::Egress);
     limits::cut(&mut ingress, &mut egress);
     (ingress.is_some() || egress.is_some()).then(|| {
         Entry::Rules(PodRules {

@@ -39,7 +39,8 @@ pub fn egress_rules(view: &View) -> [Rule; 2] {
 /// Returns the ports of a protocol outside of these ranges.
 fn all_except(protocol: Protocol, mut closed: Vec<(u16, u16)>) -> Vec<Ports> {
     closed.sort_unstable();
-    let (mut open, mut next) = (Vec::new(), Some(0));
+    let mut open = Vec::new();
+    let mut next = Some(0);
     for (from, to) in closed {
         let Some(first) = next else { break };
         if first < from {

@@ -40,6 +40,7 @@ fn one(
     if rule.ports.is_empty() {
         return vec![allow(None)];
     }
+
     let mut ports: Vec<Ports> = rule.ports.iter().filter_map(numbered).collect();
     let mut rules = Vec::new();
     for port in named(rule) {
@@ -61,6 +62,7 @@ fn one(
             }
         }
     }
+
     ports.sort();
     ports.dedup();
     rules.extend(ports.chunks(MAX_PORTS).map(|ports| allow(Some(ports.to_vec()))));

@@ -107,9 +107,10 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
         if cluster.is_empty() {
             continue;
         }
+
         let endpoints = Endpoints::of(view, key, port, family);
-        let local_inside = service.spec.internal_traffic_policy == "Local";
-        let local_outside = service.spec.external_traffic_policy == "Local";
+        let mut anywhere = pool(&endpoints, TrafficPolicy::Cluster, view);
+        distribution::keep_preferred(&mut anywhere.backends, key, service, view);
         let frontend = |destination, number, scope, sources: &[Range], inside: &Pool, outside: Option<&Pool>| {
             Entry::Frontend(Frontend {
                 key: FrontendKey {
@@ -125,40 +126,49 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
                 outside: outside.cloned(),
             })
         };
-        let mut anywhere = pool(&endpoints, TrafficPolicy::Cluster, view);
-        distribution::keep_preferred(&mut anywhere.backends, key, service, view);
-        let inside = if local_inside {
+
+        let inside = if service.spec.internal_traffic_policy == "Local" {
             pool(&endpoints, TrafficPolicy::Local, view)
         } else {
             anywhere.clone()
         };
-        let at = Destination::Address;
-        entries.extend(
-            cluster
-                .into_iter()
-                .map(|one| frontend(at(one), port.port, Scope::Cluster, &[], &inside, None)),
-        );
+        for destination in cluster.into_iter().map(Destination::Address) {
+            entries.push(frontend(destination, port.port, Scope::Cluster, &[], &inside, None));
+        }
         // `externalTrafficPolicy` applies only to clients outside of the cluster. Others are balanced over all
         // endpoints.
+        let local_outside = service.spec.external_traffic_policy == "Local";
         let here = local_outside.then(|| pool(&endpoints, TrafficPolicy::Local, view));
-        let side_sources = sources::of_node_ports(service);
-        let external = service.external_addresses().into_iter().filter(of_family);
-        let external = external.map(|one| (at(one), port.port, Scope::External, side_sources.clone()));
-        let mut meant_for_outside: Vec<_> = external.collect();
-        let balanced = service.spec.kind == "LoadBalancer";
-        if balanced {
-            let addresses = service.load_balancer_addresses().into_iter().filter(of_family);
-            let sources = sources::of_load_balancer(service);
-            meant_for_outside.extend(addresses.map(|one| (at(one), port.port, Scope::LoadBalancer, sources.clone())));
-        }
-        if (balanced || service.spec.kind == "NodePort") && port.node_port != 0 {
-            meant_for_outside.push((Destination::Node(family), port.node_port, Scope::NodePort, side_sources));
-        }
-        for (destination, number, scope, sources) in meant_for_outside {
+        for (destination, number, scope, sources) in meant_for_outside(service, port, family) {
             entries.push(frontend(destination, number, scope, &sources, &anywhere, here.as_ref()));
         }
     }
     entries
+}
+
+/// Returns the destination, port, scope and allowed sources of each frontend for clients outside of the cluster.
+fn meant_for_outside(
+    service: &Object,
+    port: &ServicePort,
+    family: Family,
+) -> Vec<(Destination, u16, Scope, Vec<Range>)> {
+    let of_family = |address: &Address| address.family() == family;
+    let at = Destination::Address;
+
+    let side_sources = sources::of_node_ports(service);
+    let external = service.external_addresses().into_iter().filter(of_family);
+    let mut all = Vec::from_iter(external.map(|one| (at(one), port.port, Scope::External, side_sources.clone())));
+
+    let balanced = service.spec.kind == "LoadBalancer";
+    if balanced {
+        let addresses = service.load_balancer_addresses().into_iter().filter(of_family);
+        let sources = sources::of_load_balancer(service);
+        all.extend(addresses.map(|one| (at(one), port.port, Scope::LoadBalancer, sources.clone())));
+    }
+    if (balanced || service.spec.kind == "NodePort") && port.node_port != 0 {
+        all.push((Destination::Node(family), port.node_port, Scope::NodePort, side_sources));
+    }
+    all
 }
 
 /// Returns the backends that receive connections under a traffic policy.

@@ -68,7 +68,8 @@ impl Objects<'_> {
         {
             return None;
         }
-        let (merged, mut entries) = (listeners::merge(Parent::get(gateway, self)?, self), Vec::new());
+        let merged = listeners::merge(Parent::get(gateway, self)?, self);
+        let mut entries = Vec::new();
         for one in merged.into_iter().flat_map(|(_, listeners)| listeners) {
             let port = self.port(&service, one.port).filter(|port| port.node_port != 0);
             let (Some(port), Some((protocol, name))) = (port, one.binding) else {
@@ -95,7 +96,8 @@ impl Objects<'_> {
         let ((backend, parent), _) = self.own.pools.get_key_value(key)?;
         let gateway = Parent::get(parent, self)?.gateway;
         let port = self.port(&backend.service, (backend.port, backend.traffic == Traffic::Udp))?;
-        let (name, service) = (backend.pool(&gateway), name_of(&backend.service));
+        let name = backend.pool(&gateway);
+        let service = name_of(&backend.service);
         let mut pool = match &self.view.services.get(&service)?.spec {
             spec if spec.kind == "ExternalName" => pools::external(&name, self.view.external_name(&service), port.port),
             _ => Pool::new(&name, pools::backends(&service, port, self.view)),

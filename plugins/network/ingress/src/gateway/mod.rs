@@ -14,6 +14,7 @@ use sampan_sdk::{
     ingress_02::{Change, Delta},
     network::Service,
     serde_json::{self, json},
+    views::ObjectMeta,
 };
 use serde::Deserialize;
 use std::{
@@ -64,6 +65,7 @@ fn parse(key: &ObjectKey, json: &str) -> Option<Object> {
         labels: Value,
         annotations: Value,
     }
+
     let fields: Fields = serde_json::from_str(json).ok()?;
     let metadata = fields.metadata?;
     let mut json = match key.resource.as_str() {
@@ -72,7 +74,7 @@ fn parse(key: &ObjectKey, json: &str) -> Option<Object> {
     };
     for (name, value) in metadata.annotations.as_object().into_iter().flatten() {
         if annotations::has_effect(name, text(value)) {
-            json["metadata"]["annotations"][name] = value.clone();
+            json["metadata"][ObjectMeta::ANNOTATIONS][name] = value.clone();
         }
     }
     json["spec"] = fields.spec;
@@ -106,7 +108,9 @@ fn dependencies(object: &Object) -> Vec<ObjectKey> {
         let fields = value.as_object().into_iter().flat_map(|fields| fields.values());
         fields.chain(items(value)).for_each(|inner| add_grants(inner, keys));
     }
-    let (spec, namespace) = (object.spec(), ObjectKey::new("namespaces", "", &object.key.namespace));
+
+    let spec = object.spec();
+    let namespace = ObjectKey::new("namespaces", "", &object.key.namespace);
     let mut keys = match object.key.resource.as_str() {
         GATEWAYS => vec![ObjectKey::new(CLASSES, "", text(&spec["gatewayClassName"]))],
         LISTENER_SETS => parents::gateway_of(object).into_iter().chain([namespace]).collect(),

@@ -54,7 +54,8 @@ impl<K> Decision<'_, K> {
     }
 
     fn limit_from(&mut self, origin: Origin<'_>, pool: &mut Pool) {
-        let (backends, dns) = (std::mem::take(&mut pool.backends), pool.dns.take());
+        let backends = std::mem::take(&mut pool.backends);
+        let dns = pool.dns.take();
         for backend in backends {
             self.add_backend(origin, backend, pool);
         }
@@ -74,7 +75,8 @@ impl<K> Decision<'_, K> {
 
     /// Adds a backend, or those that it stands for, if the owner of its address allows that.
     fn add_backend(&mut self, origin: Origin<'_>, backend: Backend, pool: &mut Pool) {
-        let (address, addresses) = (backend.address, self.addresses);
+        let address = backend.address;
+        let addresses = self.addresses;
         self.inputs.extend([
             Input::Address(address),
             Input::Nodes,
