@@ -55,6 +55,7 @@ impl Source {
                 .map(|(name, value)| (rename(name), json!(value)))
                 .collect()
         };
+
         let (head, tail, label_bytes) = match protocol {
             Protocol::Elasticsearch => {
                 let resource = json!({"type": "pod", "name": pod, "id": uid});
@@ -86,11 +87,13 @@ impl Source {
                 let label = |(name, value): (&String, &String)| {
                     [",", &attribute(&format!("k8s.pod.label.{name}"), value)].concat()
                 };
-                let (own, labels) = (own.join(","), labels.iter().map(label).collect::<String>());
+                let own = own.join(",");
+                let labels = labels.iter().map(label).collect::<String>();
                 let head = format!(r#"{{"resource":{{"attributes":[{own}{labels}{END_OF_RESOURCE}"#);
                 (head, String::new(), labels.len())
             }
         };
+
         Source {
             head,
             tail,
@@ -213,10 +216,8 @@ impl Batch {
             position: Position { file: nanos, offset: 0 },
             lines: 1,
         };
-        let (mut probe, source) = (
-            self.empty(),
-            Source::new(self.protocol, origin, node, &PodLabels::new()),
-        );
+        let mut probe = self.empty();
+        let source = Source::new(self.protocol, origin, node, &PodLabels::new());
         probe.push(&source, &Rc::default(), &line);
         probe.items[0].has_labels = false;
         probe

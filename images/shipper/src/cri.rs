@@ -21,7 +21,9 @@ pub struct Record<'a> {
 /// Parses a record without its newline.
 pub fn parse(record: &[u8]) -> Option<Record<'_>> {
     let mut fields = record.splitn(4, |byte| *byte == b' ');
-    let (time, stream, tags) = (fields.next()?, fields.next()?, fields.next()?);
+    let time = fields.next()?;
+    let stream = fields.next()?;
+    let tags = fields.next()?;
     let header = time.len() + stream.len() + tags.len() + 3;
     Some(Record {
         time,
@@ -39,12 +41,15 @@ fn unix_nanos(time: &[u8]) -> Option<u64> {
         return None;
     }
     let field = |start: usize| number(&whole[start..start + 2]);
-    let (year, month, day) = (number(&whole[..4])?, field(5)?, field(8)?);
+    let year = number(&whole[..4])?;
+    let month = field(5)?;
+    let day = field(8)?;
     if year < 1970 || !(1..=12).contains(&month) || day == 0 {
         return None;
     }
     // A year begins in March, so that a leap day is its last.
-    let (year, month) = (year - u64::from(month < 3), (month + 9) % 12);
+    let year = year - u64::from(month < 3);
+    let month = (month + 9) % 12;
     let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469;
     let seconds = days * 86_400 + field(11)? * 3600 + field(14)? * 60 + field(17)?;
     let nanos = match fraction {

@@ -15,7 +15,8 @@ type Written = io::Result<Range<usize>>;
 
 /// `tail` has the fields of the container.
 pub fn elasticsearch(line: &Line<'_>, fields: &Fields, tail: &str, out: &mut Vec<u8>) -> Written {
-    let (stream, offset) = (STREAMS[line.stream], line.position.offset);
+    let stream = STREAMS[line.stream];
+    let offset = line.position.offset;
     // Elasticsearch refuses to create a document whose id exists.
     writeln!(out, r#"{{"create":{{"_id":"{}"}}}}"#, Id(line))?;
     out.extend_from_slice(br#"{"@timestamp":""#);
@@ -51,7 +52,8 @@ pub fn loki(line: &Line<'_>, fields: &Fields, tail: &str, out: &mut Vec<u8>) -> 
 }
 
 pub fn otlp(line: &Line<'_>, fields: &Fields, out: &mut Vec<u8>) -> Written {
-    let (stream, id) = (STREAMS[line.stream], Id(line));
+    let stream = STREAMS[line.stream];
+    let id = Id(line);
     write!(out, r#"{{"timeUnixNano":"{}""#, line.nanos)?;
     level("severityText", fields, out)?;
     out.extend_from_slice(br#","body":{"stringValue":"#);

@@ -1,5 +1,6 @@
 //! Reads the labels of pods from the Kubernetes API.
 use crate::logs::Origin;
+use object_views::Pod;
 use sampan_image_http::{Host, Request};
 use serde_json::Value;
 use std::{
@@ -111,8 +112,10 @@ impl Labels {
             404 => return Ok(None),
             _ => return Err(response.summary()),
         };
-        let labels = serde_json::from_value(pod["metadata"]["labels"].clone()).unwrap_or_default();
+
+        let metadata = Pod::new(&pod).metadata();
+        let labels = serde_json::from_value(metadata.labels().json().clone()).unwrap_or_default();
         // A StatefulSet gives a new pod the same name.
-        Ok((pod["metadata"]["uid"] == origin.uid).then_some(labels))
+        Ok((metadata.uid() == origin.uid).then_some(labels))
     }
 }

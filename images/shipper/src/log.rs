@@ -268,7 +268,8 @@ impl Log {
             return Ok(false);
         };
         let chunk = read_at(&mut segment.file, segment.offset, buffer)?;
-        let (mut start, mut wants_more) = (0, true);
+        let mut start = 0;
+        let mut wants_more = true;
         for end in memchr::memchr_iter(b'\n', chunk) {
             let position = Position {
                 file: segment.id,

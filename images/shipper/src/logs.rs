@@ -113,7 +113,8 @@ impl Logs {
     /// Opens new files, notes removed ones, and marks all logs as due. A failure with one log does not delay the others.
     pub fn scan(&mut self, counts: &mut Counts) -> io::Result<()> {
         let mut before = std::mem::take(&mut self.listings);
-        let (mut found, mut result) = (BTreeSet::new(), Ok(()));
+        let mut found = BTreeSet::new();
+        let mut result = Ok(());
         let mut list = |directory: PathBuf| match list(&directory, before.remove(&directory)) {
             Ok((listing, has_changed)) => {
                 let names = listing.0.clone();
@@ -132,6 +133,7 @@ impl Logs {
                 (Vec::new(), false)
             }
         };
+
         let pods = [&self.root, &self.handover].map(|root| std::iter::repeat(root).zip(list(root.clone()).0));
         for (root, pod) in pods.into_iter().flatten() {
             for container in list(root.join(&pod)).0 {
@@ -149,6 +151,7 @@ impl Logs {
                 }
             }
         }
+
         for (name, entry) in &mut self.entries {
             entry.is_due = true;
             if entry.is_stale || !found.contains(name) {
@@ -222,7 +225,10 @@ fn refresh(root: &Path, handover: &Path, name: &str, entry: &mut Entry, counts: 
     let listed = files()?;
     // Only after the listing: a file that is missing there gets no further record.
     entry.log.check_empty(name)?;
-    let (mut segments, mut empty, mut handed_over) = (Vec::new(), None, Vec::new());
+
+    let mut segments = Vec::new();
+    let mut empty = None;
+    let mut handed_over = Vec::new();
     for path in &listed {
         let mut file = match fs::File::open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -244,11 +250,13 @@ fn refresh(root: &Path, handover: &Path, name: &str, entry: &mut Entry, counts: 
     if files()? != listed {
         return Ok(());
     }
+
     // The first record of an empty file does not change the directory.
     entry.is_stale = segments.len() < listed.len();
     entry.is_removed = listed.len() == handed_over.len();
     entry.has_ended &= entry.is_removed;
     entry.handed_over = handed_over;
+
     // The log of a shipper's pod is removed before the next one starts.
     let is_own = Origin::of(name).is_some_and(|origin| origin.container == OWN_CONTAINER);
     if entry.log.update(segments, empty) && !is_own {

@@ -133,6 +133,7 @@ impl Receiver {
             }
             _ => return again(items, response),
         };
+
         counts.sent += lines - refused;
         counts.refused += refused;
         Outcome {
@@ -168,10 +169,12 @@ fn bulk(items: &[Item], body: &[u8], counts: &mut Counts) -> Option<Outcome> {
         counts.sent += items.len() as u64;
         return Some(outcome);
     }
+
     let response: Value = serde_json::from_slice(body).ok()?;
     let results = response["items"].as_array().filter(|all| all.len() == items.len())?;
     for (item, result) in items.iter().zip(results) {
-        let (status, error) = (result["create"]["status"].as_u64(), &result["create"]["error"]);
+        let status = result["create"]["status"].as_u64();
+        let error = &result["create"]["error"];
         let reason = error["reason"].as_str().unwrap_or_default();
         match status {
             Some(200..=299) => counts.sent += 1,

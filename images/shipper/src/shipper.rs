@@ -158,7 +158,8 @@ impl<H: Host> Shipper<H> {
         let has_more = self.batch.is_full();
         self.deliver();
         self.retry_held();
-        let (entries, held) = (self.input.logs.entries.len(), self.held.logs());
+        let entries = self.input.logs.entries.len();
+        let held = self.held.logs();
         if let Err(error) = self.input.logs.release(|name| held.contains_key(name)) {
             self.input.problem = Some(format!("cannot remove {error}"));
         }
@@ -190,7 +191,8 @@ impl<H: Host> Shipper<H> {
     fn fill(&mut self) {
         let entries = self.input.logs.entries.values();
         let is_crowded = entries.map(|entry| entry.log.incomplete_bytes()).sum::<usize>() > MAX_INCOMPLETE;
-        let (held, has_room) = (self.held.logs(), !self.held.is_full());
+        let held = self.held.logs();
+        let has_room = !self.held.is_full();
         let may_read = |name: &str| !held.get(name).is_some_and(HeldLog::is_full);
         while has_room && !self.batch.is_full() {
             let entries = &self.input.logs.entries;
@@ -207,7 +209,9 @@ impl<H: Host> Shipper<H> {
     }
 
     fn read_turn(&mut self, is_crowded: bool) {
-        let (name, input, batch) = (&self.turn, &mut self.input, &mut self.batch);
+        let name = &self.turn;
+        let input = &mut self.input;
+        let batch = &mut self.batch;
         let Some(entry) = input.logs.entries.get_mut(name) else {
             return;
         };
@@ -279,7 +283,8 @@ impl<H: Host> Shipper<H> {
             let progress = held.get(name).map_or_else(|| entry.log.progress(), |log| log.progress);
             Some((name.clone(), progress?))
         });
-        let (logs, counts) = (logs.collect(), self.input.counts);
+        let logs = logs.collect();
+        let counts = self.input.counts;
         self.write(State { logs, counts });
     }
 

@@ -70,7 +70,8 @@ impl<H: Host> Shipper<H> {
     fn settle(&mut self, mut parts: Vec<Part>, mut repetitions: u32) {
         let mut failed_probes = 0;
         while !parts.is_empty() {
-            let (sent, mut rejections) = (self.input.counts.sent, Vec::new());
+            let sent = self.input.counts.sent;
+            let mut rejections = Vec::new();
             for part in take(&mut parts) {
                 let rejected = self.send(part.items, take(&mut repetitions), timeout(part.rejections));
                 rejections.extend(rejected.into_iter().map(|lines| (lines, part.rejections)));
@@ -98,9 +99,11 @@ impl<H: Host> Shipper<H> {
     /// counts those that get none.
     fn narrow(&mut self, mut rejections: Vec<(Rejected, Rejections)>) -> Vec<Part> {
         let may_halve = rejections.len() < MAX_PARTS || self.takes_sample(&mut rejections);
-        let (mut parts, mut pause) = (Vec::new(), Duration::ZERO);
+        let mut parts = Vec::new();
+        let mut pause = Duration::ZERO;
         for (lines, earlier) in rejections {
-            let (mut items, mut rejections) = (lines.items, earlier);
+            let mut items = lines.items;
+            let mut rejections = earlier;
             let may_halve = match lines.severity {
                 Severity::Permanent | Severity::Temporary => may_halve,
                 // Halving again at each attempt would end in a request for each line.
@@ -115,6 +118,7 @@ impl<H: Host> Shipper<H> {
                 parts.extend(smaller);
                 continue;
             }
+
             let (attempts, delay) = match lines.severity {
                 Severity::Permanent => (Some(ATTEMPTS), FIRST_RETRY_DELAY),
                 Severity::Temporary => (Some(TEMPORARY_ATTEMPTS), retry_delay(earlier.failures)),
@@ -138,6 +142,7 @@ impl<H: Host> Shipper<H> {
             } else {
                 rejections.waits = earlier.waits.saturating_add(1);
             }
+
             let part = Part { items, rejections };
             if delay > FIRST_RETRY_DELAY {
                 self.held.push(part, &self.batch, self.host.now() + delay);
@@ -146,6 +151,7 @@ impl<H: Host> Shipper<H> {
                 parts.push(part);
             }
         }
+
         self.wait(pause);
         parts
     }
@@ -166,7 +172,9 @@ impl<H: Host> Shipper<H> {
     }
 
     fn takes_probe(&mut self) -> bool {
-        let (probe, input, mut counts) = (self.batch.probe(&self.node), &mut self.input, Counts::default());
+        let probe = self.batch.probe(&self.node);
+        let input = &mut self.input;
+        let mut counts = Counts::default();
         let request = self.receiver.request(probe.body(&probe.items, &mut self.body));
         let begun = self.host.now();
         if let Ok(response) = self.host.send(&request, &mut || input.scan()) {
@@ -180,14 +188,19 @@ impl<H: Host> Shipper<H> {
     /// Sends lines until the receiver has taken or rejected each. An error that is waited out counts as a rejection after
     /// `repetitions`, unless the receiver asks for a pause. A timeout counts at once.
     fn send(&mut self, mut waiting: Vec<Item>, repetitions: u32, timeout: Duration) -> Vec<Rejected> {
-        let (mut rejections, mut failures) = (Vec::new(), 0);
+        let mut rejections = Vec::new();
+        let mut failures = 0;
         while !waiting.is_empty() {
             let lines = waiting.len().min(self.max_lines);
-            let (items, input) = (&waiting[..lines], &mut self.input);
+            let items = &waiting[..lines];
+            let input = &mut self.input;
             let mut request = self.receiver.request(self.batch.body(items, &mut self.body));
             request.timeout = timeout;
-            let (mut delay, mut severity) = (Duration::ZERO, Severity::Unavailable);
-            let (begun, arrived) = (self.host.now(), input.counts.arrived());
+
+            let mut delay = Duration::ZERO;
+            let mut severity = Severity::Unavailable;
+            let begun = self.host.now();
+            let arrived = input.counts.arrived();
             let mut outcome = match self.host.send(&request, &mut || input.scan()) {
                 Ok(response) if response.status == 413 && lines > 1 => {
                     self.max_lines = lines / 2;
@@ -211,23 +224,15 @@ impl<H: Host> Shipper<H> {
                     }
                 }
             };
+
             input
                 .readiness
                 .note(input.counts.arrived() > arrived, begun, self.host.now());
             match outcome.problem.take() {
-                Some(problem) if outcome.reduced.is_empty() => {
-                    input.problem = Some(format!("the receiver has not taken all lines: {problem}"));
-                }
-                Some(problem) => {
-                    let advice = if outcome.reduced.iter().all(|item| item.has_labels) {
-                        "lines are sent without their JSON fields; map `json.*` in the index's template"
-                    } else {
-                        "lines are sent without labels; map `labels.*` as keywords in the index's template"
-                    };
-                    input.problem = Some(format!("{advice}: {problem}"));
-                }
+                Some(problem) => input.problem = Some(explained(&problem, &outcome.reduced)),
                 None => self.max_lines = self.max_lines.saturating_add(1),
             }
+
             if outcome.again.len() < lines {
                 failures = 0;
             }
@@ -242,10 +247,23 @@ impl<H: Host> Shipper<H> {
                 delay = delay.max(retry_delay(failures));
                 failures += 1;
             }
+
             drop(waiting.splice(..lines, outcome.again.into_iter().chain(outcome.reduced)));
             rejections.extend(Some(outcome.rejected).filter(|rejected| !rejected.items.is_empty()));
             self.wait(delay);
         }
         rejections
     }
+}
+
+/// Returns the message for a problem of the receiver, with advice if lines are sent again in a `reduced` form.
+fn explained(problem: &str, reduced: &[Item]) -> String {
+    let advice = if reduced.is_empty() {
+        "the receiver has not taken all lines"
+    } else if reduced.iter().all(|item| item.has_labels) {
+        "lines are sent without their JSON fields; map `json.*` in the index's template"
+    } else {
+        "lines are sent without labels; map `labels.*` as keywords in the index's template"
+    };
+    format!("{advice}: {problem}")
 }

@@ -4,13 +4,17 @@
 use crate::{
     command, nodes,
     settings::Settings,
-    steps::{self, CLAIMS, Next, Progress, SNAPSHOT_CLASSES, SNAPSHOTS, Stays, Step, items, text, users, volume_of},
+    steps::{self, CLAIMS, Next, Progress, SNAPSHOT_CLASSES, SNAPSHOTS, Stays, Step, users, volume_of},
 };
 use backup_model::{LIVE, SCHEDULES};
 use sampan_sdk::{
     controller::{Object, Query},
     pod_model::well_known::{MOVE_TO, STORAGE_NODE},
     serde_json::json,
+    views::{
+        PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeSpec, PodSpec, Volume, VolumeSnapshotError,
+        VolumeSnapshotStatus,
+    },
 };
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -82,7 +86,7 @@ fn source(step: &Step<'_>, spec: &Spec) -> Result<Source, String> {
     let claim = step.get(CLAIMS, &spec.claim_name);
     let claim = claim.filter(|claim| claim.uid() == spec.claim_uid && !claim.is_deleting());
     let claim = claim.ok_or("the claim was deleted")?;
-    if claim.spec()["volumeMode"] == "Block" {
+    if PersistentVolumeClaimSpec::new(claim.spec()).volume_mode() == "Block" {
         return Err("restic reads files, and the claim is a block device".to_owned());
     }
 
@@ -101,12 +105,11 @@ fn choose_way(step: &mut Step<'_>, settings: &Settings, source: &Source) -> Resu
     }
 
     let writes = |pod: &&Object| {
-        let mut sources = items(&pod.spec()["volumes"])
-            .iter()
-            .map(|volume| &volume["persistentVolumeClaim"]);
-        sources.any(|source| source["claimName"] == claim.name() && source["readOnly"] != true)
+        let volumes = PodSpec::new(pod.spec()).volumes();
+        let mut sources = volumes.iter().map(Volume::persistent_volume_claim);
+        sources.any(|source| source.claim_name() == claim.name() && !source.read_only())
     };
-    let node_of = |pod: &Object| text(&pod.spec()["nodeName"]).to_owned();
+    let node_of = |pod: &Object| PodSpec::new(pod.spec()).node_name().to_owned();
     let mut writing_nodes = BTreeSet::from_iter(users.iter().filter(writes).map(node_of));
     if writing_nodes.len() > 1 && !is_live {
         return Err(choices(
@@ -131,7 +134,9 @@ fn choose_way(step: &mut Step<'_>, settings: &Settings, source: &Source) -> Resu
             "its node {node} cannot make a copy of one moment: upgrade that node"
         ));
     }
-    (step.status["nodeName"], step.status["live"]) = (node.into(), is_live.into());
+
+    step.status["nodeName"] = node.into();
+    step.status["live"] = is_live.into();
     Ok(Next(SAVE))
 }
 
@@ -166,8 +171,8 @@ pub fn manner(backup: &Object) -> String {
 
 /// Returns the VolumeSnapshotClass for the volume of a CSI driver.
 fn snapshot_class(step: &Step<'_>, volume: &Object) -> Option<String> {
-    let driver = volume.spec()["csi"]["driver"].as_str();
-    let driver = driver.filter(|_| !volume.labels().contains_key(STORAGE_NODE))?;
+    let csi = PersistentVolumeSpec::new(volume.spec()).csi();
+    let driver = (csi.is_set() && !volume.labels().contains_key(STORAGE_NODE)).then(|| csi.driver())?;
     let classes = step.snapshot.list(&Query::all(SNAPSHOT_CLASSES)).into_iter();
     // With the policy Retain, each backup would leave a snapshot behind.
     let fitting = classes.filter(|class| class.json["driver"] == driver && class.json["deletionPolicy"] == "Delete");
@@ -183,8 +188,11 @@ fn take_snapshot(step: &mut Step<'_>, source: &Source) -> Result<Progress, Strin
         let snapshot = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": {"name": name}, "spec": spec});
         return step.create(step.object, snapshot);
     };
-    match taken.status()["error"]["message"].as_str() {
-        _ if taken.status()["readyToUse"] == true => Ok(Next(COPY)),
+
+    let status = VolumeSnapshotStatus::new(taken.status());
+    let error = status.error();
+    match error.has(VolumeSnapshotError::MESSAGE).then(|| error.message()) {
+        _ if status.ready_to_use() == Some(true) => Ok(Next(COPY)),
         Some(error) => step.wait(format!("the snapshot {name} fails ({error})")),
         None => Ok(Stays(format!("taking the snapshot {name}"))),
     }
@@ -197,9 +205,13 @@ fn copy(step: &mut Step<'_>, claim: &Object) -> Result<Progress, String> {
         step.status["fromSnapshot"] = true.into();
         return Ok(Next(SAVE));
     }
+
+    let claim = PersistentVolumeClaim::new(&claim.json);
     let source = json!({"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": step.child(SNAPSHOT)});
-    let spec = json!({"storageClassName": claim.spec()["storageClassName"], "accessModes": claim.spec()["accessModes"],
-        "dataSource": source, "resources": {"requests": {"storage": claim.status()["capacity"]["storage"]}}});
+    let spec = json!({
+        "storageClassName": claim.spec().storage_class_name(), "accessModes": claim.spec().access_modes().json(),
+        "dataSource": source, "resources": {"requests": {"storage": claim.status().capacity().get("storage")}},
+    });
     step.create(
         step.object,
         json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}),
@@ -210,7 +222,7 @@ fn await_restic(step: &mut Step<'_>, source: &Source) -> Result<Progress, String
     // A class with the policy Retain would leave a volume behind with each backup.
     let copy = step
         .get(CLAIMS, &step.child(COPY))
-        .filter(|copy| copy.spec()["dataSource"]["name"] == step.child(SNAPSHOT));
+        .filter(|copy| PersistentVolumeClaimSpec::new(copy.spec()).data_source().name() == step.child(SNAPSHOT));
     if let Some(volume) = copy.and_then(|copy| volume_of(&copy, step.snapshot)) {
         step.plan
             .patch(&volume, json!({"spec": {"persistentVolumeReclaimPolicy": "Delete"}}));

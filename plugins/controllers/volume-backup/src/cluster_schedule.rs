@@ -9,6 +9,7 @@ use backup_model::{API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, delegat
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     serde_json::json,
+    views::ObjectMeta,
 };
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ use std::collections::BTreeSet;
 const RETRY_MS: u64 = 60_000;
 
 pub fn reconcile(object: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
-    let (mut plan, settings) = (Plan::default(), Settings::read(object, NAMESPACE)?);
+    let mut plan = Plan::default();
+    let settings = Settings::read(object, NAMESPACE)?;
     let key_in = |namespace: &str| {
         Key::new(
             SCHEDULES,
@@ -90,7 +92,7 @@ pub fn update_schedule(schedule: &Object, snapshot: &dyn Snapshot) -> Plan {
     };
     let mut patch = json!({"spec": delegating_spec(&object.json)});
     if object.spec()["namespace"].is_null() {
-        patch["metadata"]["ownerReferences"] = json!([object.controller_owner_ref()]);
+        patch["metadata"][ObjectMeta::OWNER_REFERENCES] = json!([object.controller_owner_ref()]);
     }
     plan.patch(schedule, patch);
     plan

@@ -1,31 +1,36 @@
 //! The pod of the command that runs before a backup. It is a copy of the application's container, so it needs no right to `exec`.
-use crate::steps::{items, text};
+
 use backup_model::job;
-use sampan_sdk::{Value, controller::Object, serde_json::json};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    serde_json::json,
+    views::{Container, PodSpec, PodStatus, Volume},
+};
 use serde::Deserialize;
 
 /// The fields that the command's pod has from the application's. Labels are not among them, or Services would lead to it.
 const OF_POD: [&str; 11] = [
-    "automountServiceAccountToken",
-    "dnsConfig",
-    "dnsPolicy",
-    "hostAliases",
-    "hostNetwork",
-    "hostUsers",
-    "imagePullSecrets",
-    "nodeName",
-    "securityContext",
-    "serviceAccountName",
-    "tolerations",
+    PodSpec::AUTOMOUNT_SERVICE_ACCOUNT_TOKEN.name,
+    PodSpec::DNS_CONFIG.name,
+    PodSpec::DNS_POLICY.name,
+    PodSpec::HOST_ALIASES.name,
+    PodSpec::HOST_NETWORK.name,
+    PodSpec::HOST_USERS.name,
+    PodSpec::IMAGE_PULL_SECRETS.name,
+    PodSpec::NODE_NAME.name,
+    PodSpec::SECURITY_CONTEXT.name,
+    PodSpec::SERVICE_ACCOUNT_NAME.name,
+    PodSpec::TOLERATIONS.name,
 ];
 
 const OF_CONTAINER: [&str; 6] = [
-    "envFrom",
-    "image",
-    "imagePullPolicy",
-    "securityContext",
-    "volumeMounts",
-    "workingDir",
+    Container::ENV_FROM.name,
+    Container::IMAGE.name,
+    Container::IMAGE_PULL_POLICY.name,
+    Container::SECURITY_CONTEXT.name,
+    Container::VOLUME_MOUNTS.name,
+    Container::WORKING_DIR.name,
 ];
 
 #[derive(Clone, Default, Deserialize)]
@@ -38,52 +43,76 @@ pub struct Before {
 
 /// Returns the spec of the command's pod. `user` is the application's pod.
 pub fn pod(before: &Before, user: &Object, claim: &str) -> Result<Value, String> {
-    let (volumes, name) = (items(&user.spec()["volumes"]), user.name());
-    let mounts = |container: &Value, volume: &Value| {
-        let mut all = items(&container["volumeMounts"]).iter();
-        all.any(|mount| mount["name"] == volume["name"])
-    };
-    let is_wanted = |container: &&Value| {
-        let mut of_claim = volumes
-            .iter()
-            .filter(|volume| volume["persistentVolumeClaim"]["claimName"] == claim);
-        match before.container.as_str() {
-            "" => of_claim.any(|volume| mounts(container, volume)),
-            wanted => container["name"] == wanted,
+    let original = original(before, user, claim)?;
+    let status = PodStatus::new(user.status());
+    if !status.has(PodStatus::POD_IP) || user.phase() != "Running" {
+        return Err(format!("the command needs the pod {}, which does not run", user.name()));
+    }
+
+    let mut container = copy(original.json(), &OF_CONTAINER);
+    container[Container::ENV] = variables(original, status.pod_ip());
+    container[Container::NAME] = job::CONTAINER.into();
+    container[Container::COMMAND] = job::shell(&before.command, &[]).into();
+
+    let own_volume = |volume: Volume<'_>| {
+        if volume.ephemeral().is_set() {
+            json!({"name": volume.name(), "emptyDir": {}})
+        } else {
+            volume.json().clone()
         }
     };
-    let original = items(&user.spec()["containers"]).iter().find(is_wanted);
-    let original = original.ok_or_else(|| match before.container.as_str() {
-        "" => format!("no container of the pod {name} mounts the claim: name the container of the command"),
-        wanted => format!("the pod {name} has no container {wanted}"),
-    })?;
-    let address = user.status()["podIP"].as_str().filter(|_| user.phase() == "Running");
-    let address = address.ok_or_else(|| format!("the command needs the pod {name}, which does not run"))?;
-    let copy =
-        |of: &Value, fields: &[&str]| -> Value { fields.iter().map(|field| (*field, of[field].clone())).collect() };
-    let (mut pod, mut container) = (copy(user.spec(), &OF_POD), copy(original, &OF_CONTAINER));
-    let variables = items(&original["env"])
-        .iter()
-        .filter(|variable| variable["name"] != "POD_IP");
-    // These variables may name containers that the copy lacks.
-    let variables = variables
-        .filter(|variable| variable["valueFrom"]["resourceFieldRef"].is_null())
-        .cloned();
-    container["env"] = [json!({"name": "POD_IP", "value": address})]
-        .into_iter()
-        .chain(variables)
-        .collect();
-    container["name"] = job::CONTAINER.into();
-    container["command"] = job::shell(&before.command, &[]).into();
-    let own_volume = |volume: &Value| match volume["ephemeral"] {
-        Value::Null => volume.clone(),
-        _ => json!({"name": text(&volume["name"]), "emptyDir": {}}),
-    };
-    pod["volumes"] = volumes
-        .iter()
-        .filter(|volume| mounts(original, volume))
+    let volumes = PodSpec::new(user.spec()).volumes().iter();
+    let mut pod = copy(user.spec(), &OF_POD);
+    pod[PodSpec::VOLUMES] = volumes
+        .filter(|volume| mounts(original, *volume))
         .map(own_volume)
         .collect();
-    pod["containers"] = json!([container]);
+    pod[PodSpec::CONTAINERS] = json!([container]);
     Ok(pod)
+}
+
+/// Returns the application's container of which the command runs in a copy.
+fn original<'a>(before: &Before, user: &'a Object, claim: &str) -> Result<Container<'a>, String> {
+    let name = user.name();
+    let spec = PodSpec::new(user.spec());
+    let mut containers = spec.containers().iter();
+    let is_of_claim = |volume: &Volume<'_>| volume.persistent_volume_claim().claim_name() == claim;
+    let mounts_claim = |container: &Container<'_>| {
+        spec.volumes()
+            .iter()
+            .filter(is_of_claim)
+            .any(|volume| mounts(*container, volume))
+    };
+
+    match before.container.as_str() {
+        "" => containers.find(mounts_claim).ok_or_else(|| {
+            format!("no container of the pod {name} mounts the claim: name the container of the command")
+        }),
+        wanted => containers
+            .find(|container| container.name() == wanted)
+            .ok_or_else(|| format!("the pod {name} has no container {wanted}")),
+    }
+}
+
+fn mounts(container: Container<'_>, volume: Volume<'_>) -> bool {
+    container
+        .volume_mounts()
+        .iter()
+        .any(|mount| mount.name() == volume.name())
+}
+
+fn copy(of: &Value, fields: &[&str]) -> Value {
+    fields.iter().map(|field| (*field, of[field].clone())).collect()
+}
+
+/// Returns the variables of a container, after the `POD_IP` of the application.
+fn variables(container: Container<'_>, address: &str) -> Value {
+    let own = container.env().iter().filter(|variable| variable.name() != "POD_IP");
+    // These variables may name containers that the copy lacks.
+    let own = own.filter(|variable| !variable.value_from().resource_field_ref().is_set());
+    let pod_ip = json!({"name": "POD_IP", "value": address});
+    [pod_ip]
+        .into_iter()
+        .chain(own.map(|variable| variable.json().clone()))
+        .collect()
 }

@@ -4,6 +4,7 @@ use backup_model::job::{self, State};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
+    views::{Job, ObjectMeta, PodSpec},
 };
 
 pub const JOBS: &str = "jobs.batch";
@@ -31,7 +32,7 @@ pub fn manifest(key: &Key, step: &str, mut pod: Value, snapshot: &dyn Snapshot) 
     let quotas = snapshot.list(&Query::in_namespace(QUOTAS, &key.namespace).only(&["spec"]));
     job::meet_quotas(&mut pod, quotas.iter().map(|quota| &quota.json));
     let mut job = job::once(&key.name, step, pod);
-    job["metadata"]["namespace"] = key.namespace.as_str().into();
+    job[Job::METADATA][ObjectMeta::NAMESPACE] = key.namespace.as_str().into();
     job
 }
 
@@ -49,14 +50,16 @@ pub fn has_started(job: &Object, snapshot: &dyn Snapshot) -> bool {
 
 /// Returns the node of a pod, if that is not ready.
 pub fn lost_node<'a>(pod: &'a Object, snapshot: &dyn Snapshot) -> Option<&'a str> {
-    let node = pod.spec()["nodeName"].as_str();
-    node.filter(|node| !node.is_empty() && !nodes::is_ready(node, snapshot))
+    let node = PodSpec::new(pod.spec()).node_name();
+    Some(node).filter(|node| !node.is_empty() && !nodes::is_ready(node, snapshot))
 }
 
 /// Returns the state of a Job that was due `elapsed_ms` ago. `what` is the subject of the messages.
 pub fn observe(job: &Object, what: &str, elapsed_ms: u64, snapshot: &dyn Snapshot) -> Result<Outcome, String> {
-    let (Key { namespace, name, .. }, pod) = (&job.key, pod_of(job, snapshot));
+    let Key { namespace, name, .. } = &job.key;
+    let pod = pod_of(job, snapshot);
     let lost_node = pod.as_ref().and_then(|pod| lost_node(pod, snapshot));
+
     match (job::state(&job.json, pod.as_ref().map(|pod| &pod.json)), lost_node) {
         (State::Succeeded(message), _) => Ok(Outcome::Succeeded(message)),
         (State::Failed(cause), _) => Err(format!("{what} has failed: {cause}")),

@@ -2,6 +2,7 @@
 use sampan_sdk::{
     controller::{Key, Object, Snapshot},
     pod_model::well_known::STORAGE_NODE,
+    views::NodeStatus,
 };
 
 pub fn is_ready(node: &str, snapshot: &dyn Snapshot) -> bool {
@@ -13,9 +14,8 @@ pub fn is_ready(node: &str, snapshot: &dyn Snapshot) -> bool {
 pub fn makes_no_copies(node: &str, snapshot: &dyn Snapshot) -> bool {
     let node = snapshot.get(&Key::new("nodes", "", node));
     node.is_some_and(|node| {
-        node.status()["nodeInfo"]["containerRuntimeVersion"]
-            .as_str()
-            .is_some_and(|version| version.starts_with("sampan://0.5."))
+        let version = NodeStatus::new(node.status()).node_info().container_runtime_version();
+        version.starts_with("sampan://0.5.")
     })
 }
 

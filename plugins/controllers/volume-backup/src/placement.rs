@@ -1,13 +1,14 @@
 //! Where a volume is restored: its first pod is restic's, but the application has to be able to run there.
 use crate::{
     nodes::{is_ready, node_of},
-    steps::{CLAIMS, claimants, items, text, volume_of},
+    steps::{CLAIMS, claimants, volume_of},
 };
 use backup_model::job;
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
     serde_json::json,
+    views::{NodeSpec, PodSpec, StatefulSetSpec, Volume},
 };
 
 pub const DEPLOYMENTS: &str = "deployments.apps";
@@ -39,14 +40,15 @@ pub fn constrain(pod: &mut Value, wanted: Option<&str>, key: &Key, claim: Option
     };
     if let Some(node) = node {
         // With `nodeName` no scheduler would select the node for the volume.
-        (pod["affinity"], pod["tolerations"]) = (pinned(&node), json!([{"operator": "Exists"}]));
-    } else if let Some(Consumer { spec, .. }) = consumer {
-        let own = json!({"nodeAffinity": spec["affinity"]["nodeAffinity"]});
-        pod["affinity"] = spec["nodeName"]
-            .as_str()
-            .filter(|node| is_ready(node, snapshot))
-            .map_or(own, pinned);
-        (pod["nodeSelector"], pod["tolerations"]) = (spec["nodeSelector"].clone(), spec["tolerations"].clone());
+        pod[PodSpec::AFFINITY] = pinned(&node);
+        pod[PodSpec::TOLERATIONS] = json!([{"operator": "Exists"}]);
+    } else if let Some(consumer) = consumer {
+        let spec = PodSpec::new(&consumer.spec);
+        let own = json!({"nodeAffinity": spec.affinity().node_affinity().json()});
+        let node = Some(spec.node_name()).filter(|node| is_ready(node, snapshot));
+        pod[PodSpec::AFFINITY] = node.map_or(own, pinned);
+        pod[PodSpec::NODE_SELECTOR] = spec.node_selector().json().clone();
+        pod[PodSpec::TOLERATIONS] = spec.tolerations().json().clone();
     } else if all_nodes_have_taints(snapshot) {
         job::tolerate_taints(pod);
     }
@@ -54,32 +56,35 @@ pub fn constrain(pod: &mut Value, wanted: Option<&str>, key: &Key, claim: Option
 
 fn all_nodes_have_taints(snapshot: &dyn Snapshot) -> bool {
     let nodes = snapshot.list(&Query::all("nodes").only(&["spec.taints"]));
-    nodes.iter().all(|node| !items(&node.spec()["taints"]).is_empty())
+    nodes.iter().all(|node| !NodeSpec::new(node.spec()).taints().is_empty())
 }
 
 /// Returns a pod that names a claim, or else the template of a workload that is scaled to zero.
 fn consumer(key: &Key, snapshot: &dyn Snapshot) -> Option<Consumer> {
-    let of_spec = |spec: &Value| {
-        let names = items(&spec["volumes"])
-            .iter()
-            .filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
+    let of_spec = |spec: PodSpec<'_>| {
+        let sources = spec.volumes().iter().map(Volume::persistent_volume_claim);
+        let names = sources
+            .filter(|source| source.is_set())
+            .map(|source| source.claim_name());
         Consumer {
-            spec: spec.clone(),
+            spec: spec.json().clone(),
             claims: names.map(str::to_owned).collect(),
         }
     };
     let ordinal = key.name.rsplit('-').next().unwrap_or_default();
     let of_workload = |workload: &Object| {
-        let mut consumer = of_spec(&workload.spec()["template"]["spec"]);
-        let templates = items(&workload.spec()["volumeClaimTemplates"]).iter();
-        consumer.claims.extend(
-            templates.map(|template| format!("{}-{}-{ordinal}", text(&template["metadata"]["name"]), workload.name())),
-        );
+        // A Deployment has its template in the same field.
+        let spec = StatefulSetSpec::new(workload.spec());
+        let mut consumer = of_spec(spec.template().spec());
+        let templates = spec.volume_claim_templates().iter();
+        consumer
+            .claims
+            .extend(templates.map(|template| format!("{}-{}-{ordinal}", template.metadata().name(), workload.name())));
         consumer
     };
 
     if let Some(pod) = claimants(&key.namespace, &key.name, snapshot).first() {
-        return Some(of_spec(pod.spec()));
+        return Some(of_spec(PodSpec::new(pod.spec())));
     }
     let workloads =
         [DEPLOYMENTS, STATEFUL_SETS].map(|resource| snapshot.list(&Query::in_namespace(resource, &key.namespace)));

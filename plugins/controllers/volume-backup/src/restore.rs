@@ -3,7 +3,7 @@ use crate::{
     jobs::JOBS,
     placement,
     settings::{self, Settings},
-    steps::{self, CLAIMS, Done, Next, Progress, Stays, Step, VOLUMES, has_ended, items, text, users, volume_of},
+    steps::{self, CLAIMS, Done, Next, Progress, Stays, Step, VOLUMES, has_ended, text, users, volume_name, volume_of},
 };
 use backup_model::{
     GROUP, NAMESPACE, PERMITS, REPOSITORIES, RESTORES,
@@ -14,7 +14,12 @@ use backup_model::{
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Query, Snapshot},
+    items,
     serde_json::json,
+    views::{
+        ObjectMeta, PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimTemplate,
+        PersistentVolumeSpec, PodSpec,
+    },
 };
 use serde::Deserialize;
 
@@ -50,19 +55,21 @@ struct Spec {
 
 impl Spec {
     fn claim(&self) -> Value {
+        let template = PersistentVolumeClaimTemplate::new(&self.claim_template);
         let mut claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
-            "metadata": self.claim_template["metadata"], "spec": self.claim_template["spec"]});
-        claim["metadata"]["name"] = self.claim_name.as_str().into();
-        claim["metadata"]["annotations"][RESTORED_FROM] = self.backup.as_str().into();
+            "metadata": template.metadata().json(), "spec": template.spec().json()});
+        let metadata = &mut claim[PersistentVolumeClaim::METADATA];
+        metadata[ObjectMeta::NAME] = self.claim_name.as_str().into();
+        metadata[ObjectMeta::ANNOTATIONS][RESTORED_FROM] = self.backup.as_str().into();
 
         // A claim keeps its managers only beside one of a plugin. Without any, the next server-side apply would give all its
         // fields to a manager that is in conflict with Helm.
         let own = json!({"manager": MANAGER, "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1",
             "fieldsV1": {"f:metadata": {"f:annotations": {format!("f:{RESTORED_FROM}"): {}}}}});
-        let earlier = items(&claim["metadata"]["managedFields"])
+        let earlier = items(ObjectMeta::new(metadata).managed_fields())
             .iter()
             .filter(|entry| entry["manager"] != MANAGER);
-        claim["metadata"]["managedFields"] = earlier.cloned().chain([own]).collect();
+        metadata[ObjectMeta::MANAGED_FIELDS] = earlier.cloned().chain([own]).collect();
         claim
     }
 }
@@ -91,7 +98,7 @@ fn advance(step: &mut Step<'_>) -> Result<Progress, String> {
     let claim = step.get(CLAIMS, &spec.claim_name);
     let restored = text(&step.object.status()["volumeName"]);
     if let Some(claim) = &claim
-        && !["", restored].contains(&text(&claim.spec()["volumeName"]))
+        && !["", restored].contains(&volume_name(claim))
         && claim.uid() != spec.replaces_uid
     {
         return Err(format!(
@@ -123,7 +130,7 @@ fn advance(step: &mut Step<'_>) -> Result<Progress, String> {
 fn check_unused(claim: &Object, snapshot: &dyn Snapshot) -> Result<(), String> {
     let has_node = |pod: &&Object| {
         snapshot
-            .get(&Key::new("nodes", "", text(&pod.spec()["nodeName"])))
+            .get(&Key::new("nodes", "", PodSpec::new(pod.spec()).node_name()))
             .is_some()
     };
     match users(claim, snapshot)
@@ -184,13 +191,14 @@ fn reserve(step: &mut Step<'_>, spec: &Spec, owner: &Object, has_claim: bool) ->
     }
 
     // Other fields could name the volumes of other restores.
-    let wanted = &spec.claim_template["spec"];
+    let wanted = PersistentVolumeClaimTemplate::new(&spec.claim_template).spec();
     let filled = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": key.name},
-        "spec": {"accessModes": wanted["accessModes"], "storageClassName": wanted["storageClassName"], "resources": wanted["resources"]}});
+        "spec": {"accessModes": wanted.access_modes().json(), "storageClassName": wanted.storage_class_name(),
+            "resources": wanted.resources().json()}});
     let progress = step.create(owner, filled)?;
     if !has_claim {
         let mut claim = spec.claim();
-        claim["spec"]["dataSourceRef"] =
+        claim[PersistentVolumeClaim::SPEC][PersistentVolumeClaimSpec::DATA_SOURCE_REF] =
             json!({"apiGroup": GROUP, "kind": "VolumeRestore", "name": step.object.name()});
         step.plan.create(CLAIMS, &step.object.key.namespace, claim);
     }
@@ -217,7 +225,8 @@ fn restore(step: &mut Step<'_>, spec: &Spec, owner: &Object, claim: Option<&Obje
             &[spec.backup.clone(), spec.root.clone()],
         );
         job::mount(&mut pod, &key.name, false);
-        pod["securityContext"] = json!({"fsGroup": spec.repository.run_as_group.or(spec.repository.run_as_user)});
+        pod[PodSpec::SECURITY_CONTEXT] =
+            json!({"fsGroup": spec.repository.run_as_group.or(spec.repository.run_as_user)});
         let target = Key::new(CLAIMS, &step.object.key.namespace, &spec.claim_name);
         placement::constrain(&mut pod, spec.node_name.as_deref(), &target, claim, step.snapshot);
         Ok(pod)
@@ -244,11 +253,12 @@ fn bind(
 ) -> Result<Progress, String> {
     let volume = step.snapshot.get(&Key::new(VOLUMES, "", restored));
     let volume = volume.ok_or("the restored volume is gone")?;
-    let (namespace, filled) = (&step.object.key.namespace, filled_key(step, owner));
+    let namespace = &step.object.key.namespace;
+    let filled = filled_key(step, owner);
 
     // The status is not proof enough: whoever may write it could name the volume of another namespace.
-    let holder = &volume.spec()["claimRef"];
-    let is_held_by = |namespace: &str, name: &str| holder["namespace"] == namespace && holder["name"] == name;
+    let holder = PersistentVolumeSpec::new(volume.spec()).claim_ref();
+    let is_held_by = |namespace: &str, name: &str| holder.namespace() == namespace && holder.name() == name;
     let is_handed_over = is_held_by(namespace, &spec.claim_name);
     if !is_handed_over && !is_held_by(&filled.namespace, &filled.name) {
         return Err(format!("the volume {restored} belongs to another claim"));
@@ -256,7 +266,7 @@ fn bind(
 
     if let Some(old) = claim
         .as_ref()
-        .filter(|claim| !["", restored].contains(&text(&claim.spec()["volumeName"])))
+        .filter(|claim| !["", restored].contains(&volume_name(claim)))
     {
         if let Some(pod) = users(old, step.snapshot).first() {
             return step.wait(format!(
@@ -264,38 +274,24 @@ fn bind(
                 pod.name()
             ));
         }
-        if let Some(kept) = volume_of(old, step.snapshot) {
-            step.plan
-                .patch(&kept, json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
-            step.status["previousVolumeName"] = kept.name().into();
-        }
-        if !old.is_deleting() {
-            step.plan.delete(old);
-        }
+        retire(step, old);
     }
     // Without a uid, the volume waits for any claim of this name, also for one that a StatefulSet creates first.
     if !is_handed_over {
         let holder = json!({"namespace": namespace, "name": spec.claim_name, "uid": null, "resourceVersion": null});
         step.plan.patch(&volume, json!({"spec": {"claimRef": holder}}));
-    }
-    for key in [Key::new(JOBS, &filled.namespace, &step.child(RESTORE)), filled] {
-        if let Some(done) = step
-            .snapshot
-            .get(&key)
-            .filter(|done| is_handed_over && !done.is_deleting())
-        {
-            step.plan.delete(&done);
-        }
+    } else {
+        clean_up(step, filled);
     }
 
     match claim {
-        Some(claim) if claim.phase() == "Bound" && claim.spec()["volumeName"] == restored => {
+        Some(claim) if claim.phase() == "Bound" && volume_name(&claim) == restored => {
             return Ok(Done(format!("restored from the backup {}", spec.backup)));
         }
         Some(_) => {}
         None => {
             let mut claim = spec.claim();
-            claim["spec"]["volumeName"] = restored.into();
+            claim[PersistentVolumeClaim::SPEC][PersistentVolumeClaimSpec::VOLUME_NAME] = restored.into();
             step.plan.create(CLAIMS, &step.object.key.namespace, claim);
         }
     }
@@ -303,4 +299,25 @@ fn bind(
         "binding the volume {restored} to the claim {}",
         spec.claim_name
     )))
+}
+
+/// Deletes the claim that is replaced, and keeps its volume.
+fn retire(step: &mut Step<'_>, old: &Object) {
+    if let Some(kept) = volume_of(old, step.snapshot) {
+        step.plan
+            .patch(&kept, json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
+        step.status["previousVolumeName"] = kept.name().into();
+    }
+    if !old.is_deleting() {
+        step.plan.delete(old);
+    }
+}
+
+/// Deletes restic's Job, and the claim that it has filled.
+fn clean_up(step: &mut Step<'_>, filled: Key) {
+    for key in [Key::new(JOBS, &filled.namespace, &step.child(RESTORE)), filled] {
+        if let Some(done) = step.snapshot.get(&key).filter(|done| !done.is_deleting()) {
+            step.plan.delete(&done);
+        }
+    }
 }

@@ -177,7 +177,8 @@ impl Round<'_> {
         let mut backups = self.snapshot.list(&Query::owned(BACKUPS, self.schedule));
         let free = MAX_RUNNING.saturating_sub(backups.len());
 
-        let (mut records, mut wait_ms) = (Vec::new(), MAX_WAIT_MS);
+        let mut records = Vec::new();
+        let mut wait_ms = MAX_WAIT_MS;
         for claim in claims.iter().filter(|claim| claim.phase() != "Pending") {
             let mut record = known.remove(claim.uid()).unwrap_or_else(|| Record {
                 name: claim.name().to_owned(),
@@ -240,7 +241,8 @@ impl Round<'_> {
     }
 
     fn start(&mut self, record: &mut Record) -> Result<(), String> {
-        let (schedule, key) = (self.schedule, self.repository_key(record));
+        let schedule = self.schedule;
+        let key = self.repository_key(record);
         if self.snapshot.get(&key).is_none() {
             // The last backup that the schedule knows of should be there.
             let url = &self.settings.repository.url;
@@ -268,7 +270,8 @@ impl Round<'_> {
 
     /// Notes the progress or the result of a backup. The deletion of a backup takes its command, its snapshot and its copy along.
     fn follow(&mut self, backup: &Object, record: &mut Record) {
-        let (status, generation) = (backup.status(), backup.spec_number("/scheduleGeneration", 0));
+        let status = backup.status();
+        let generation = backup.spec()["scheduleGeneration"].as_i64().unwrap_or(0);
         let message = text(&status["message"]);
         if !has_ended(backup) {
             // A backup with older settings may be stuck because of them. One that saves already is worth its end.

@@ -8,6 +8,7 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
     serde_json::json,
+    views::{LabelSelector, OwnerReference},
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -81,12 +82,13 @@ impl Settings {
 
     /// Returns the selected claims among some, without those that only last as long as a pod, a backup or a restore.
     pub fn select(&self, among: &Query, snapshot: &dyn Snapshot) -> Vec<Object> {
-        let is_passing = |owner: &Value| owner["apiVersion"] == API_VERSION || owner["kind"] == "Pod";
+        let is_passing = |owner: OwnerReference<'_>| owner.api_version() == API_VERSION || owner.kind() == "Pod";
         let matches = |claim: &Object| {
             self.selector.as_ref().is_some_and(|selector| {
                 let is_empty = |field: &Value| field.is_null() || *field == json!({}) || *field == json!([]);
-                let selects_all = is_empty(&selector["matchLabels"]) && is_empty(&selector["matchExpressions"]);
-                (selects_all || claim.matches(selector)) && !claim.owners().iter().any(is_passing)
+                let selects_all = is_empty(&selector[LabelSelector::MATCH_LABELS])
+                    && is_empty(&selector[LabelSelector::MATCH_EXPRESSIONS]);
+                (selects_all || claim.matches(selector)) && !claim.metadata().owner_references().iter().any(is_passing)
             })
         };
 

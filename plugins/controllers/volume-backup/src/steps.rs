@@ -9,6 +9,7 @@ use sampan_sdk::{
     controller::{Condition, Key, Object, Plan, Query, Snapshot},
     serde_json::json,
     time,
+    views::{PersistentVolumeClaimSpec, PersistentVolumeSpec, PodSpec},
 };
 
 pub const CLAIMS: &str = "persistentvolumeclaims";
@@ -48,6 +49,7 @@ impl<'a> Step<'a> {
         if has_ended(object) {
             return Plan::default();
         }
+
         let mut step = Step {
             object,
             snapshot,
@@ -68,7 +70,9 @@ impl<'a> Step<'a> {
             Ok(Done(message)) => ("Succeeded", message),
             Err(message) => ("Failed", message),
         };
-        (step.status["phase"], step.status["message"]) = (phase.into(), message.into());
+
+        step.status["phase"] = phase.into();
+        step.status["message"] = message.into();
         step.plan.patch_status(object, step.status);
         step.plan
     }
@@ -98,7 +102,7 @@ impl<'a> Step<'a> {
         let what = format!(
             "the {} {}",
             text(&manifest["kind"]),
-            text(&manifest["metadata"]["name"])
+            sampan_sdk::metadata_of(&manifest).name()
         );
         if self.elapsed_ms() > CREATION_TIMEOUT_MS {
             return Err(jobs::refused(&what, &owner.key.namespace));
@@ -144,11 +148,16 @@ pub fn child(parent: &Object, role: &str) -> String {
     format!("{}-{role}", derived_name(base, parent.uid()))
 }
 
+/// Returns the name of a claim's volume; empty if it has none.
+pub fn volume_name(claim: &Object) -> &str {
+    PersistentVolumeClaimSpec::new(claim.spec()).volume_name()
+}
+
 /// Returns the volume that is bound to a claim.
 pub fn volume_of(claim: &Object, snapshot: &dyn Snapshot) -> Option<Object> {
-    let name = claim.spec()["volumeName"].as_str()?;
+    let name = Some(volume_name(claim)).filter(|name| !name.is_empty())?;
     let volume = snapshot.get(&Key::new(VOLUMES, "", name));
-    volume.filter(|volume| volume.spec()["claimRef"]["uid"] == claim.uid())
+    volume.filter(|volume| PersistentVolumeSpec::new(volume.spec()).claim_ref().uid() == claim.uid())
 }
 
 /// Returns the pods of applications that name a claim.
@@ -163,7 +172,7 @@ pub fn claimants(namespace: &str, claim: &str, snapshot: &dyn Snapshot) -> Vec<O
 /// Returns the pods of applications that have a node, and use a claim.
 pub fn users(claim: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
     let mut pods = claimants(&claim.key.namespace, claim.name(), snapshot);
-    pods.retain(|pod| !text(&pod.spec()["nodeName"]).is_empty());
+    pods.retain(|pod| !PodSpec::new(pod.spec()).node_name().is_empty());
     pods
 }
 
@@ -187,10 +196,6 @@ pub fn has_ended(object: &Object) -> bool {
 
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
-}
-
-pub fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Reads the spec of an object.

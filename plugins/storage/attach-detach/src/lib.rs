@@ -8,7 +8,7 @@ mod objects;
 mod tests;
 mod volume;
 
-use objects::{ATTACHMENTS, CLAIMS, DRIVERS, NAMESPACE, VOLUMES, claims_of, holds_volumes, text, volume_of};
+use objects::{ATTACHMENTS, CLAIMS, DRIVERS, NAMESPACE, VOLUMES, bound_volume, claims_of, holds_volumes, volume_of};
 use sampan_sdk::controller::{
     Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description,
 };
@@ -51,7 +51,7 @@ impl Controller for AttachDetach {
         };
         match (key.resource.as_str(), state.get(key)) {
             (VOLUMES, volume) => run.volume(key, volume.as_ref()),
-            (CLAIMS, Some(claim)) => run.requeue_volume(text(&claim.spec()["volumeName"])),
+            (CLAIMS, Some(claim)) => run.requeue_volume(bound_volume(&claim)),
             (ATTACHMENTS, Some(attachment)) => {
                 run.requeue_volume(volume_of(&attachment));
                 run.update_node_of(&attachment);
@@ -88,7 +88,7 @@ impl Reconciliation<'_> {
     fn requeue_volumes_of(&mut self, pod: &Object) {
         for key in claims_of(pod) {
             if let Some(claim) = self.state.get(&key) {
-                self.requeue_volume(text(&claim.spec()["volumeName"]));
+                self.requeue_volume(bound_volume(&claim));
             }
         }
     }

@@ -1,9 +1,13 @@
 //! Keeps `status.volumesAttached` of nodes equal to their attachments.
 use crate::{
     Reconciliation,
-    objects::{ATTACHMENTS, UNIQUE_NAME, VOLUMES, is_attached, items, node_of, volume_of},
+    objects::{ATTACHMENTS, UNIQUE_NAME, VOLUMES, is_attached, node_of, volume_of},
 };
-use sampan_sdk::controller::{Key, Object, Query};
+use sampan_sdk::{
+    controller::{Key, Object, Query},
+    items,
+    views::NodeStatus,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -23,16 +27,19 @@ impl Reconciliation<'_> {
         ) else {
             return;
         };
-        let is_listed = items(&node.status()["volumesAttached"])
+
+        let is_listed = items(NodeStatus::new(node.status()).volumes_attached())
             .iter()
             .any(|one| one["name"] == name);
         if is_listed == is_attached(attachment) {
             return;
         }
+
         let attached = self
             .attached_volumes(Query::all(ATTACHMENTS).with_field("spec.nodeName", node.name()))
             .remove(node.name());
-        self.plan.patch_status(&node, json!({"volumesAttached": attached}));
+        self.plan
+            .patch_status(&node, NodeStatus::builder().volumes_attached(json!(attached)).build());
         if let Some(volume) = self.get(VOLUMES, volume_of(attachment)).filter(|_| !is_listed) {
             let message = format!("AttachVolume.Attach succeeded for volume \"{}\"", volume.name());
             for pod in self.users_of(&volume).get(node.name()).into_iter().flatten() {
@@ -45,8 +52,8 @@ impl Reconciliation<'_> {
     pub fn update_all_nodes(&mut self) {
         let mut attached = self.attached_volumes(Query::all(ATTACHMENTS));
         for node in self.state.list(&Query::all("nodes").only(&["status.volumesAttached"])) {
-            let status = json!({"volumesAttached": attached.remove(node.name())});
-            self.plan.patch_status(&node, status);
+            let status = NodeStatus::builder().volumes_attached(json!(attached.remove(node.name())));
+            self.plan.patch_status(&node, status.build());
         }
     }
 

@@ -1,9 +1,10 @@
 //! The names of attachments, and the fields that the controller reads.
 use data_encoding::HEXLOWER;
-pub use sampan_sdk::items;
+
 use sampan_sdk::{
     controller::{Key, Object},
     pod_model::claims::locate,
+    views::{PersistentVolumeClaimSpec, PersistentVolumeSpec, PodSpec, VolumeAttachmentSpec, VolumeAttachmentStatus},
 };
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -20,35 +21,38 @@ const VOLUME: &str = "storage.sampan.dev/volume-hash";
 /// Annotation of an attachment: the name of its volume in the status of nodes. It outlives the PersistentVolume.
 pub const UNIQUE_NAME: &str = "storage.sampan.dev/unique-name";
 
-pub fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+pub fn bound_volume(claim: &Object) -> &str {
+    PersistentVolumeClaimSpec::new(claim.spec()).volume_name()
 }
 
 pub fn volume_of(attachment: &Object) -> &str {
-    text(&attachment.spec()["source"]["persistentVolumeName"])
+    let source = VolumeAttachmentSpec::new(attachment.spec()).source();
+    source.persistent_volume_name().unwrap_or_default()
 }
 
 /// Returns the node of a pod or an attachment.
 pub fn node_of(object: &Object) -> &str {
-    text(&object.spec()["nodeName"])
+    PodSpec::new(object.spec()).node_name()
 }
 
 pub fn is_attached(attachment: &Object) -> bool {
-    attachment.status()["attached"] == true && !attachment.is_deleting()
+    VolumeAttachmentStatus::new(attachment.status()).attached() && !attachment.is_deleting()
 }
 
 /// Returns whether a pod has a node, has not finished, and is not kept by finalizers alone.
 pub fn holds_volumes(pod: &Object) -> bool {
-    !node_of(pod).is_empty() && !pod.is_finished() && pod.json["metadata"]["deletionGracePeriodSeconds"] != 0
+    !node_of(pod).is_empty() && !pod.is_finished() && pod.metadata().deletion_grace_period_seconds() != Some(0)
 }
 
 /// Returns the keys of a pod's claims.
 pub fn claims_of(pod: &Object) -> impl Iterator<Item = Key> {
-    items(&pod.spec()["volumes"]).iter().filter_map(|volume| {
-        let name = if volume["ephemeral"].is_object() {
-            &format!("{}-{}", pod.name(), text(&volume["name"]))
+    PodSpec::new(pod.spec()).volumes().iter().filter_map(|volume| {
+        let name = if volume.ephemeral().is_set() {
+            &format!("{}-{}", pod.name(), volume.name())
+        } else if volume.persistent_volume_claim().is_set() {
+            volume.persistent_volume_claim().claim_name()
         } else {
-            volume["persistentVolumeClaim"]["claimName"].as_str()?
+            return None;
         };
         let (namespace, name) = locate(&pod.key.namespace, name);
         Some(Key::new(CLAIMS, namespace, name))
@@ -62,10 +66,11 @@ pub fn volume_label(name: &str) -> Value {
 
 /// Returns the attachment of a volume to a node, under the name at which the node looks for it.
 pub fn new_attachment(volume: &Object, node: &str) -> Value {
-    let csi = &volume.spec()["csi"];
-    let (driver, handle) = (text(&csi["driver"]), text(&csi["volumeHandle"]));
+    let spec = PersistentVolumeSpec::new(volume.spec());
+    let driver = spec.csi().driver();
+    let handle = spec.csi().volume_handle();
     let mut labels = volume_label(volume.name());
-    labels[NAMESPACE] = volume.spec()["claimRef"]["namespace"].clone();
+    labels[NAMESPACE] = spec.claim_ref().namespace().into();
     json!({
         "apiVersion": "storage.k8s.io/v1",
         "kind": "VolumeAttachment",

@@ -56,6 +56,13 @@ fn patch_first(state: &mut FakeSnapshot, resource: &str, patch: Value) {
     state.apply(&plan);
 }
 
+#[test]
+fn a_node_whose_volumes_cannot_be_read_keeps_its_attachment() {
+    let mut state = still_mounted("True");
+    patch_first(&mut state, "nodes", json!({"status": {"volumesInUse": UNIQUE_NAME}}));
+    assert_eq!(nodes_at(&mut state, 1), ["n1"]);
+}
+
 /// Returns a cluster in which n1 has the volume mounted, although its pod has ended.
 fn still_mounted(ready: &str) -> FakeSnapshot {
     let mut state = cluster("ReadWriteOnce", true);

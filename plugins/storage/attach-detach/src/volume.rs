@@ -2,8 +2,8 @@
 use crate::{
     Reconciliation,
     objects::{
-        ATTACHMENTS, CLAIMS, DRIVERS, UNIQUE_NAME, claims_of, holds_volumes, is_attached, items, new_attachment,
-        node_of, text, volume_label, volume_of,
+        ATTACHMENTS, CLAIMS, DRIVERS, UNIQUE_NAME, bound_volume, claims_of, holds_volumes, is_attached, new_attachment,
+        node_of, volume_label, volume_of,
     },
 };
 use sampan_sdk::{
@@ -13,6 +13,10 @@ use sampan_sdk::{
         well_known::{OUT_OF_SERVICE, STORAGE_NODE as PLUGIN_NODE},
     },
     time,
+    views::{
+        CSIDriverSpec, List, Node, ObjectMeta, ObjectReference, PersistentVolumeSpec, View, VolumeAttachment,
+        VolumeAttachmentSpec, VolumeAttachmentStatus, VolumeError,
+    },
 };
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -36,6 +40,7 @@ impl Reconciliation<'_> {
         let attachments = self
             .state
             .list(&Query::all(ATTACHMENTS).matching_labels(&volume_label(&key.name)));
+
         let mut is_settled = true;
         for attachment in attachments.iter().filter(|one| !users.contains_key(node_of(one))) {
             self.detach(attachment);
@@ -48,6 +53,7 @@ impl Reconciliation<'_> {
                 holder = holder.or(Some(node.as_str()));
             }
         }
+
         if !is_settled || !users.is_empty() {
             self.plan
                 .requeue_after(key, if is_settled { RESYNC_MS } else { RETRY_MS });
@@ -56,12 +62,12 @@ impl Reconciliation<'_> {
 
     /// As in Kubernetes, a driver without a CSIDriver needs attachments.
     fn needs_attachment(&self, volume: &Object) -> bool {
-        let csi = &volume.spec()["csi"];
-        csi.is_object()
+        let csi = PersistentVolumeSpec::new(volume.spec()).csi();
+        csi.is_set()
             && !volume.labels().contains_key(PLUGIN_NODE)
             && self
-                .get(DRIVERS, text(&csi["driver"]))
-                .is_none_or(|driver| driver.spec()["attachRequired"] != false)
+                .get(DRIVERS, csi.driver())
+                .is_none_or(|driver| CSIDriverSpec::new(driver.spec()).attach_required())
     }
 
     /// Returns the pods that need a volume, by their nodes. Nodes that are gone are left out.
@@ -72,13 +78,19 @@ impl Reconciliation<'_> {
             "spec.volumes",
             "status.phase",
         ];
-        let reference = &volume.spec()["claimRef"];
-        let key = Key::new(CLAIMS, text(&reference["namespace"]), text(&reference["name"]));
-        let is_bound = |claim: Object| reference["uid"] == claim.uid() && claim.spec()["volumeName"] == volume.name();
+
+        let reference = PersistentVolumeSpec::new(volume.spec()).claim_ref();
+        let key = Key::new(CLAIMS, reference.namespace(), reference.name());
+        let is_bound = |claim: Object| {
+            reference.has(ObjectReference::UID)
+                && reference.uid() == claim.uid()
+                && bound_volume(&claim) == volume.name()
+        };
         let mut users: BTreeMap<String, Vec<Object>> = BTreeMap::new();
         if key.name.is_empty() || !self.state.get(&key).is_some_and(is_bound) {
             return users;
         }
+
         let path = "spec.volumes.persistentVolumeClaim.claimName";
         let naming = Query::in_namespace("pods", &key.namespace).with_field(path, &key.name);
         let mut pods = self.state.list(&naming.only(FIELDS));
@@ -92,6 +104,7 @@ impl Reconciliation<'_> {
                 pods.extend(self.state.get(&pod));
             }
         }
+
         for pod in pods {
             if holds_volumes(&pod) && claims_of(&pod).any(|named| named == key) {
                 users.entry(node_of(&pod).to_owned()).or_default().push(pod);
@@ -103,12 +116,13 @@ impl Reconciliation<'_> {
 
     /// `holder` is a node that has the volume already. Returns false while an attachment has to go first.
     fn attach(&mut self, volume: &Object, node: &str, pods: &[Object], holder: Option<&str>) -> bool {
-        let (wanted, name) = (new_attachment(volume, node), volume.name());
-        let modes = items(&volume.spec()["accessModes"]);
-        let is_shared = modes
-            .iter()
-            .any(|mode| ["ReadWriteMany", "ReadOnlyMany"].contains(&text(mode)));
-        let Some(attachment) = self.get(ATTACHMENTS, text(&wanted["metadata"]["name"])) else {
+        let wanted = new_attachment(volume, node);
+        let metadata = VolumeAttachment::new(&wanted).metadata();
+        let name = volume.name();
+        let modes = PersistentVolumeSpec::new(volume.spec()).access_modes();
+        let is_shared = modes.contains("ReadWriteMany") || modes.contains("ReadOnlyMany");
+
+        let Some(attachment) = self.get(ATTACHMENTS, metadata.name()) else {
             if let Some(holder) = holder.filter(|_| !is_shared) {
                 let message = format!(
                     "Multi-Attach error for volume \"{name}\": it is attached to the node {holder}; if that is off, give it \
@@ -123,17 +137,20 @@ impl Reconciliation<'_> {
         if attachment.is_deleting() {
             return false;
         }
+
         // An attachment that somebody else has created is adopted, unless it belongs to another volume with the same handle.
         if volume_of(&attachment) == name {
-            let mut patch = json!({"metadata": wanted["metadata"]});
-            patch["metadata"]["annotations"][STUCK_SINCE] = json!(null);
+            let mut patch = json!({"metadata": metadata.json()});
+            patch[VolumeAttachment::METADATA][ObjectMeta::ANNOTATIONS][STUCK_SINCE] = json!(null);
             self.plan.patch(&attachment, patch);
         }
+
         let is_late = self.now_ms >= attachment.created_ms() + ATTACH_TIMEOUT_MS;
-        let error = attachment.status()["attachError"]["message"].as_str();
+        let error = VolumeAttachmentStatus::new(attachment.status()).attach_error();
+        let error = error.has(VolumeError::MESSAGE).then(|| error.message());
         let error = error.or(is_late.then_some("no answer: check that its attacher runs"));
         if let Some(error) = error.filter(|_| !is_attached(&attachment)) {
-            let driver = text(&attachment.spec()["attacher"]);
+            let driver = VolumeAttachmentSpec::new(attachment.spec()).attacher();
             let message = format!("AttachVolume.Attach failed for volume \"{name}\" of the driver {driver}: {error}");
             self.warn(pods, &message);
         }
@@ -151,18 +168,19 @@ impl Reconciliation<'_> {
         if attachment.is_deleting() {
             return;
         }
+
         let name = attachment.annotation(UNIQUE_NAME).unwrap_or_default();
         let may_write = |node: &Object| {
-            items(&node.status()["volumesInUse"])
-                .iter()
-                .any(|one| text(one) == name)
-                && !items(&node.spec()["taints"])
-                    .iter()
-                    .any(|taint| taint["key"] == OUT_OF_SERVICE)
+            let node = Node::new(&node.json);
+            let in_use = node.status().volumes_in_use();
+            // A list that cannot be read may name the volume.
+            let is_in_use = in_use.contains(name) || List::<&str>::SHAPE.check(in_use.json()).is_err();
+            is_in_use && !node.spec().taints().iter().any(|taint| taint.key() == OUT_OF_SERVICE)
         };
         let Some(node) = self.get("nodes", node_of(attachment)).filter(may_write) else {
             return self.plan.delete(attachment);
         };
+
         let since = attachment.annotation(STUCK_SINCE).and_then(time::parse);
         let since = (!node.has_condition("Ready", "True")).then(|| since.unwrap_or(self.now_ms));
         if since.is_some_and(|since| self.now_ms >= since + UNMOUNT_TIMEOUT_MS) {

@@ -6,9 +6,12 @@ use crate::{
         is_for, modes_differ, node_of, populator_source, request, selector, selects, volumes_of,
     },
     provision, remote,
-    view::{Claim, Volume},
+    view::{Claim, Class, Volume},
 };
-use sampan_sdk::controller::{Object, Query};
+use sampan_sdk::{
+    controller::{Object, Query},
+    views::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, PersistentVolumeSpec},
+};
 use serde_json::json;
 
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
@@ -25,21 +28,25 @@ impl Reconciliation<'_> {
         {
             return self.bind(claim, &volume);
         }
+
         let class = self.get_class(CLASSES, claim.spec.class_name());
         let is_external = class.as_ref().is_some_and(|class| self.is_external(class));
         if let Some(class) = class.as_ref().filter(|_| !is_external) {
             self.mark_used(class);
         }
+
         let node = claim.annotation(SELECTED_NODE).and_then(|name| self.get("nodes", name));
         if node.is_none() && claim.annotation(SELECTED_NODE).is_some() {
             return self.plan.patch(claim, annotation(SELECTED_NODE, None));
         }
+
         // A plugin creates a copy on the node of its source, so that need not wait for a pod.
         let is_copy = data_source(claim).is_some();
         let is_late = class
             .as_ref()
             .is_some_and(|class| class.spec.volume_binding_mode == "WaitForFirstConsumer");
         let waits = is_late && node.is_none() && (is_external || !is_copy || populator_source(claim).is_some());
+
         let (named, free) = self.volumes_open_to(claim, !waits && !is_copy);
         let reserved = named
             .iter()
@@ -58,7 +65,14 @@ impl Reconciliation<'_> {
         } else if claim.spec.class_name().is_empty() {
             let message = "no persistent volumes available for this claim and no storage class is set";
             self.plan.normal(claim, "FailedBinding", message.to_owned());
-        } else if let (Some(class), Some(node)) = (&class, &node)
+        } else {
+            self.request_volume(claim, class.as_ref(), is_external, node);
+        }
+    }
+
+    /// Asks whoever creates the volumes of a class for a new one.
+    fn request_volume(&mut self, claim: &Claim, class: Option<&Class>, is_external: bool, node: Option<Object>) {
+        if let (Some(class), Some(node)) = (class, &node)
             && !provision::is_allowed(claim, class, node)
             && self.user_of(claim).is_none()
         {
@@ -66,9 +80,9 @@ impl Reconciliation<'_> {
             self.plan.patch(claim, annotation(SELECTED_NODE, None));
         } else if let Some(source) = populator_source(claim).filter(|_| class.is_some()) {
             self.leave_to_populator(claim, source);
-        } else if let Some(class) = class.as_ref().filter(|_| is_external) {
+        } else if let Some(class) = class.filter(|_| is_external) {
             self.leave_to_provisioner(claim, class);
-        } else if let Err(message) = self.provision(claim, class.as_ref(), node) {
+        } else if let Err(message) = self.provision(claim, class, node) {
             self.plan.warning(claim, "ProvisioningFailed", message);
             self.plan.requeue_after(&claim.key, 3 * RETRY_MS);
         }
@@ -122,20 +136,26 @@ impl Reconciliation<'_> {
         if has_driver(volume) && volume.status.data.bytes.is_none() {
             return self.await_data(claim, volume);
         }
-        let (name, spec) = (volume.name(), &volume.spec);
+
+        let name = volume.name();
+        let spec = &volume.spec;
         let mut patch = annotation(PROVISIONING, None);
-        patch["spec"] = json!({"claimRef": claim_ref(claim)});
+        patch[PersistentVolume::SPEC] = json!({"claimRef": claim_ref(claim)});
         if volume.annotation(PROVISIONING).is_some() && spec.node_affinity.is_null() {
-            patch["spec"]["nodeAffinity"] = remote::node_affinity(volume);
+            patch[PersistentVolume::SPEC][PersistentVolumeSpec::NODE_AFFINITY] = remote::node_affinity(volume);
         }
         self.plan.patch(volume, patch);
         self.set_phase(volume, "Bound", None);
+
         let mut patch = annotation("pv.kubernetes.io/bind-completed", Some("yes"));
-        patch["spec"] = json!({"volumeName": name});
+        patch[PersistentVolumeClaim::SPEC] = json!({"volumeName": name});
         self.plan.patch(claim, patch);
-        let status = json!({"phase": "Bound", "accessModes": spec.access_modes, "capacity": volume.spec()["capacity"],
-            "currentVolumeAttributesClassName": spec.volume_attributes_class_name});
-        self.plan.patch_status(claim, status);
+        let status = PersistentVolumeClaimStatus::builder()
+            .phase("Bound")
+            .access_modes(spec.access_modes.clone())
+            .capacity(PersistentVolumeSpec::new(volume.spec()).capacity().json().clone())
+            .current_volume_attributes_class_name(spec.volume_attributes_class_name.as_ref());
+        self.plan.patch_status(claim, status.build());
         if volume.annotation(PROVISIONING).is_some() {
             self.plan.normal(
                 claim,

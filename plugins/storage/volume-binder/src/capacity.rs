@@ -10,6 +10,7 @@ use sampan_sdk::{
         conditions,
         well_known::{self, ROOM, USED_CLASS as USED},
     },
+    views::{PodCondition, PodStatus},
 };
 use serde_json::{Value, json};
 
@@ -38,6 +39,7 @@ impl Reconciliation<'_> {
         if !is_better || node.is_none_or(|node| has_room(&node, claim)) || data_source(claim).is_some() {
             return;
         }
+
         let pods = self.users_of(claim).into_iter();
         let pods: Vec<Object> = pods.filter_map(|pod| self.state.get(&pod.key)).collect();
         let is_scheduled = |pod: &Object| {
@@ -48,12 +50,17 @@ impl Reconciliation<'_> {
             let message = "another node has room: delete the claim's pods, and create them again";
             return self.plan.warning(claim, "ProvisioningFailed", message.to_owned());
         }
+
         for pod in &pods {
             let message = format!("the node has no room for the claim {}: deleting the pod", claim.name());
-            let target = json!({"type": "DisruptionTarget", "status": "True", "reason": "DeletionByVolumeBinder",
-                "message": message, "lastTransitionTime": self.now});
-            let all = conditions::with_last(pod.status(), target);
-            self.plan.patch_status(pod, json!({"conditions": all}));
+            let target = PodCondition::builder()
+                .type_("DisruptionTarget")
+                .status("True")
+                .reason("DeletionByVolumeBinder")
+                .message(&message)
+                .last_transition_time(&self.now);
+            let all = conditions::with_last(pod.status(), target.build());
+            self.plan.patch_status(pod, json!({PodStatus::CONDITIONS: all}));
             self.plan.warning(pod, "FailedScheduling", message);
             self.plan.delete(pod);
         }

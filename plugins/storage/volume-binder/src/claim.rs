@@ -1,10 +1,11 @@
 //! A claim after its binding: loss of its volume, expansion, and protection from deletion.
 use crate::{
     RETRY_MS, Reconciliation, external,
-    objects::{capacity, finalizer, has_driver, is_for, items, request, text},
+    objects::{capacity, finalizer, has_driver, is_for, request, text},
     quantity,
     view::{Claim, Volume},
 };
+use sampan_sdk::views::{PersistentVolumeClaimCondition, PersistentVolumeClaimStatus};
 use serde_json::json;
 
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
@@ -32,7 +33,8 @@ impl Reconciliation<'_> {
             Some(volume) if is_for(&volume, claim) || volume.spec.claim_ref.is_none() => self.bind(claim, &volume),
             _ if claim.phase() == "Lost" => {}
             _ => {
-                self.plan.patch_status(claim, json!({"phase": "Lost"}));
+                self.plan
+                    .patch_status(claim, PersistentVolumeClaimStatus::builder().phase("Lost").build());
                 let message = format!(
                     "the volume {name} is gone or belongs to another claim: create it again, or delete the claim"
                 );
@@ -56,29 +58,43 @@ impl Reconciliation<'_> {
             self.plan
                 .patch(volume, json!({"spec": {"capacity": {"storage": size}}}));
         }
-        let mut conditions = items(&claim.status()["conditions"]).to_vec();
-        conditions.retain(|condition| !["Resizing", "NodeResizeError"].contains(&text(&condition["type"])));
+
+        let known = PersistentVolumeClaimStatus::new(claim.status()).conditions().iter();
+        let others = known.filter(|condition| !["Resizing", "NodeResizeError"].contains(&condition.type_()));
+        let mut conditions = Vec::from_iter(others.map(PersistentVolumeClaimCondition::to_builder));
         if bytes >= request(claim) {
             let conditions = (!conditions.is_empty()).then_some(conditions);
-            let mut status = json!({"capacity": {"storage": size}, "conditions": conditions});
+            let mut status = PersistentVolumeClaimStatus::builder()
+                .capacity(json!({"storage": size}))
+                .conditions(conditions);
             if claim.status.capacity.bytes() < request(claim) {
-                status["allocatedResources"] = json!({"storage": size});
+                status = status.allocated_resources(json!({"storage": size}));
                 self.plan.normal(
                     claim,
                     "FileSystemResizeSuccessful",
                     format!("the volume has {}", text(&size)),
                 );
             }
-            return self.plan.patch_status(claim, status);
+            return self.plan.patch_status(claim, status.build());
         }
+
         let error = volume.status.data.error.as_deref();
         let (kind, message) = error.map_or(("Resizing", ""), |error| ("NodeResizeError", error));
-        if claim.condition(kind).is_some_and(|known| known["message"] == message) {
+        if claim
+            .condition(kind)
+            .is_some_and(|known| known[PersistentVolumeClaimCondition::MESSAGE] == message)
+        {
             return;
         }
-        let condition = json!({"type": kind, "status": "True", "message": message, "lastTransitionTime": self.now});
+
+        let condition = PersistentVolumeClaimCondition::builder()
+            .type_(kind)
+            .status("True")
+            .message(message)
+            .last_transition_time(&self.now);
         conditions.push(condition);
-        self.plan.patch_status(claim, json!({"conditions": conditions}));
+        let status = PersistentVolumeClaimStatus::builder().conditions(conditions);
+        self.plan.patch_status(claim, status.build());
         if !message.is_empty() {
             self.plan.warning(claim, "VolumeResizeFailed", message.to_owned());
         }

@@ -1,9 +1,10 @@
 //! Claims, volumes and snapshots that programs in pods serve, such as the sidecars of a CSI driver.
 use crate::{
     Reconciliation,
-    objects::{NO_PROVISIONER, PROVISIONED_BY, capacity, has_driver, node_of, request, text},
+    objects::{NO_PROVISIONER, PROVISIONED_BY, capacity, has_driver, node_of, request},
     view::{Claim, Class, Csi, Volume, VolumeSnapshot},
 };
+use sampan_sdk::views::TypedObjectReference;
 use serde_json::{Value, json};
 
 /// Annotation of a claim: the provisioner that is to create its volume.
@@ -27,7 +28,7 @@ impl Reconciliation<'_> {
     /// Returns whether a class has a provisioner that is not the slot of a storage plugin.
     pub fn is_external(&self, class: &Class) -> bool {
         let provisioner = &class.spec.provisioner;
-        *provisioner != NO_PROVISIONER && self.drivers(|spec| spec["slot"] == *provisioner).is_empty()
+        *provisioner != NO_PROVISIONER && self.drivers(|spec| spec.slot() == provisioner).is_empty()
     }
 
     /// The provisioner creates a volume that names the claim, which is then bound as any other.
@@ -45,7 +46,10 @@ impl Reconciliation<'_> {
 
     /// The populator fills the volume of a claim of its own, and then names this claim in the volume's `claimRef`.
     pub fn leave_to_populator(&mut self, claim: &Claim, source: &Value) {
-        let [group, kind, name] = ["apiGroup", "kind", "name"].map(|field| text(&source[field]));
+        let source = TypedObjectReference::new(source);
+        let group = source.api_group().unwrap_or_default();
+        let kind = source.kind();
+        let name = source.name();
         let message = format!(
             "waiting for the populator of {kind}.{group} to fill a volume from {name}: if the claim stays Pending, check that it runs"
         );
@@ -67,7 +71,8 @@ impl Reconciliation<'_> {
         if node_of(snapshot).is_some() {
             return false;
         }
-        let (spec, source) = (&snapshot.spec, &snapshot.spec.source);
+        let spec = &snapshot.spec;
+        let source = &spec.source;
         if snapshot.status.bound_volume_snapshot_content_name.is_some() {
             return true;
         }
@@ -76,6 +81,7 @@ impl Reconciliation<'_> {
         if snapshot.is_deleting() {
             return is_named;
         }
+
         let claim = &source.persistent_volume_claim_name;
         let claim = self.get_claim(&snapshot.key.namespace, claim);
         let volume = claim.and_then(|claim| self.get_volume(&claim.spec.volume_name));

@@ -19,8 +19,9 @@ mod view;
 mod volume;
 
 use objects::{ATTRIBUTES_CLASSES, CLAIMS, CLASSES, PLUGINS, SNAPSHOTS, VOLUMES};
-use sampan_sdk::controller::{
-    Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description,
+use sampan_sdk::{
+    controller::{Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description},
+    views::PluginSpec,
 };
 use serde::de::DeserializeOwned;
 use std::cell::OnceCell;
@@ -74,7 +75,9 @@ impl Controller for VolumeBinder {
             ("pods", Some(pod)) => run.with_view(pod, Reconciliation::pod),
             (ATTRIBUTES_CLASSES, Some(class)) => run.attributes_class(&class),
             (CLASSES, Some(_)) => run.requeue_pending(&Query::all(CLAIMS)),
-            (PLUGINS, Some(plugin)) if plugin.spec()["world"] == "storage" => run.requeue_pending(&Query::all(CLAIMS)),
+            (PLUGINS, Some(plugin)) if PluginSpec::new(plugin.spec()).world() == "storage" => {
+                run.requeue_pending(&Query::all(CLAIMS))
+            }
             (CLAIMS, None) => run.requeue_volumes_of(key),
             (VOLUMES, None) => {
                 run.requeue_claims_of(&key.name);
@@ -85,6 +88,7 @@ impl Controller for VolumeBinder {
             ("pods", None) => run.requeue_unsettled_claims(&key.namespace),
             _ => {}
         }
+
         if let Some(message) = run.unreadable.take() {
             // The plan has taken the object for absent, and so might delete data that is in use.
             run.plan = Plan::default();

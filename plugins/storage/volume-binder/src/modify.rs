@@ -5,8 +5,10 @@ use crate::{
     view::{Claim, Volume},
 };
 use sampan_sdk::{
+    Value,
     controller::{Object, Query},
     pod_model::well_known::MODIFY_TO,
+    views::{PersistentVolume, PersistentVolumeClaimStatus},
 };
 use serde_json::json;
 
@@ -50,6 +52,7 @@ impl Reconciliation<'_> {
             self.plan.patch_status(claim, json!({"modifyVolumeStatus": null}));
             return asked.is_some();
         };
+
         let class = match self.attributes(claim, &csi.driver) {
             Ok(Some(class)) => class,
             Ok(None) => return false,
@@ -59,6 +62,7 @@ impl Reconciliation<'_> {
                 return false;
             }
         };
+
         let mut parameters = csi.volume_attributes.clone();
         parameters.extend(class.spec.parameters.unwrap_or_default());
         let target = json!({"class": wanted, "parameters": parameters}).to_string();
@@ -76,11 +80,15 @@ impl Reconciliation<'_> {
             self.report(claim, "Infeasible", Some(why.to_owned()));
             return false;
         }
+
         let mut patch = annotation(MODIFY_TO, None);
-        patch["spec"] = json!({"volumeAttributesClassName": wanted, "csi": {"volumeAttributes": parameters}});
+        patch[PersistentVolume::SPEC] =
+            json!({"volumeAttributesClassName": wanted, "csi": {"volumeAttributes": parameters}});
         self.plan.patch(volume, patch);
-        let status = json!({"currentVolumeAttributesClassName": wanted, "modifyVolumeStatus": null});
-        self.plan.patch_status(claim, status);
+        let status = PersistentVolumeClaimStatus::builder()
+            .current_volume_attributes_class_name(wanted)
+            .modify_volume_status(Value::Null);
+        self.plan.patch_status(claim, status.build());
         let message = format!("the volume has the parameters of {wanted}");
         self.plan.normal(claim, "VolumeModifySuccessful", message);
         true

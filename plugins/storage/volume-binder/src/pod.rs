@@ -1,18 +1,23 @@
 //! Pods with claims: creates those of ephemeral volumes, and finds the pods that keep a claim.
 use crate::{
     RETRY_MS, Reconciliation,
-    objects::{CLAIMS, SELECTED_NODE, annotation, text},
+    objects::{CLAIMS, SELECTED_NODE, annotation},
     view::{Pod, PodSpec},
 };
-use sampan_sdk::controller::{Object, Query};
+use sampan_sdk::{
+    controller::{Object, Query},
+    views::PersistentVolumeClaimTemplate,
+};
 use serde_json::{Value, json};
 
 impl Reconciliation<'_> {
     pub fn pod(&mut self, pod: &Pod) {
-        let (namespace, node) = (&pod.key.namespace, pod.spec.node_name.as_str());
+        let namespace = &pod.key.namespace;
+        let node = pod.spec.node_name.as_str();
         let mut claims: Vec<_> = claims(pod).collect();
         claims.sort_by(|one, other| one.0.cmp(&other.0));
         claims.dedup_by(|one, other| one.0 == other.0);
+
         for (name, template) in claims {
             let claim = self.get_in(CLAIMS, namespace, &name);
             let is_foreign = |claim: &Object| template.is_object() && claim.controller() != Some(pod.uid());
@@ -50,18 +55,21 @@ impl Reconciliation<'_> {
             "spec.nodeName",
             "spec.volumes",
         ];
-        let (namespace, path) = (&claim.key.namespace, "spec.volumes.persistentVolumeClaim.claimName");
+
+        let namespace = &claim.key.namespace;
+        let path = "spec.volumes.persistentVolumeClaim.claimName";
         let naming = Query::in_namespace("pods", namespace).with_field(path, claim.name());
         let mut pods = self.state.list(&naming.only(FIELDS));
         // The pod of an ephemeral volume is the claim's controller.
-        let owner = claim.owners().iter().find(|owner| owner["controller"] == true);
-        let owner = owner.and_then(|owner| self.get_in("pods", namespace, text(&owner["name"])));
+        let owner = claim.controller_ref();
+        let owner = owner.and_then(|owner| self.get_in("pods", namespace, owner.name()));
         pods.extend(owner.filter(|owner| pods.iter().all(|pod| pod.key != owner.key)));
+
         let pods = pods.into_iter().filter_map(|pod| self.read::<PodSpec>(pod));
         let users = pods.filter(|pod| {
             let is_its = |template: &Value| template.is_null() || claim.controller() == Some(pod.uid());
             !pod.spec.node_name.is_empty()
-                && pod.json["metadata"]["deletionGracePeriodSeconds"] != 0
+                && pod.metadata().deletion_grace_period_seconds() != Some(0)
                 && claims(pod).any(|(name, template)| name == claim.name() && is_its(template))
         });
         users.collect()
@@ -81,11 +89,12 @@ fn claims(pod: &Pod) -> impl Iterator<Item = (String, &Value)> {
 }
 
 fn ephemeral_claim(pod: &Pod, name: &str, template: &Value) -> Value {
+    let template = PersistentVolumeClaimTemplate::new(template);
     let metadata = json!({
         "name": name,
-        "labels": template["metadata"]["labels"],
-        "annotations": template["metadata"]["annotations"],
+        "labels": template.metadata().labels().json(),
+        "annotations": template.metadata().annotations().json(),
         "ownerReferences": [pod.controller_owner_ref()],
     });
-    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": template["spec"]})
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": template.spec().json()})
 }

@@ -3,12 +3,18 @@ use crate::{
     Reconciliation, capacity,
     objects::{
         ATTRIBUTES_CLASSES, NO_PROVISIONER, NODE, PLUGINS, PROVISIONED_BY, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES,
-        claim_ref, data_source, items, node_of, selector, selects, text,
+        claim_ref, data_source, node_of, selector, selects,
     },
     snapshot,
     view::{Claim, Class, SnapshotSpec},
 };
-use sampan_sdk::controller::{Object, Query};
+use sampan_sdk::{
+    controller::{Object, Query},
+    views::{
+        CSIPersistentVolumeSource, NodeSpec, ObjectMeta, PersistentVolume, PersistentVolumeSpec, PluginSpec,
+        TypedObjectReference,
+    },
+};
 use serde_json::{Value, json};
 
 /// The start of the name of a claim's new volume; the claim's uid follows.
@@ -47,6 +53,7 @@ impl Reconciliation<'_> {
         if claim.spec.volume_mode == "Block" {
             return Err("storage plugins make no block volumes: use the class of a CSI driver".to_owned());
         }
+
         let attributes = self.attributes(claim, driver)?;
         let source = data_source(claim)
             .map(|source| self.source(&claim.key.namespace, source))
@@ -64,16 +71,19 @@ impl Reconciliation<'_> {
                 node.name()
             ));
         }
+
         let mut volume = new_volume(claim, class, node.name());
         if let Some(attributes) = attributes {
-            volume["spec"]["volumeAttributesClassName"] = attributes.name().into();
+            let spec = &mut volume[PersistentVolume::SPEC];
+            spec[PersistentVolumeSpec::VOLUME_ATTRIBUTES_CLASS_NAME] = attributes.name().into();
             for (name, value) in attributes.spec.parameters.iter().flatten() {
-                volume["spec"]["csi"]["volumeAttributes"][name] = value.clone();
+                spec[PersistentVolumeSpec::CSI][CSIPersistentVolumeSource::VOLUME_ATTRIBUTES][name] = value.clone();
             }
         }
         if let Some((data, _)) = source {
-            volume["metadata"]["annotations"][SOURCE] = data.into();
+            volume[PersistentVolume::METADATA][ObjectMeta::ANNOTATIONS][SOURCE] = data.into();
         }
+
         self.plan.create(VOLUMES, "", volume);
         self.plan.normal(
             claim,
@@ -100,7 +110,7 @@ impl Reconciliation<'_> {
     }
 
     fn check_driver(&self, driver: &str) -> Result<(), String> {
-        let drivers = self.drivers(|spec| spec["mode"] == "Active");
+        let drivers = self.drivers(|spec| spec.mode() == "Active");
         if drivers.iter().any(|known| known == driver) {
             return Ok(());
         }
@@ -111,17 +121,18 @@ impl Reconciliation<'_> {
     }
 
     /// Returns the slots of the storage plugins whose spec is `wanted`.
-    pub fn drivers(&self, wanted: impl Fn(&Value) -> bool) -> Vec<String> {
+    pub fn drivers(&self, wanted: impl Fn(PluginSpec<'_>) -> bool) -> Vec<String> {
         let plugins = self.state.list(&Query::all(PLUGINS).only(&["spec"]));
-        let specs = plugins.iter().map(Object::spec);
-        let specs = specs.filter(|spec| spec["world"] == "storage" && wanted(spec));
-        specs.map(|spec| text(&spec["slot"]).to_owned()).collect()
+        let specs = plugins.iter().map(|plugin| PluginSpec::new(plugin.spec()));
+        let specs = specs.filter(|spec| spec.world() == "storage" && wanted(*spec));
+        specs.map(|spec| spec.slot().to_owned()).collect()
     }
 
     /// Returns the name of a data source on its node, and that node.
     fn source(&self, namespace: &str, source: &Value) -> Result<(String, String), String> {
-        let name = text(&source["name"]);
-        if source["kind"] != "VolumeSnapshot" {
+        let source = TypedObjectReference::new(source);
+        let name = source.name();
+        if source.kind() != "VolumeSnapshot" {
             return self.data_of_claim(namespace, name);
         }
         let ready = self
@@ -141,18 +152,25 @@ impl Reconciliation<'_> {
             "status.conditions",
         ]));
         let is_usable = |node: &Object| {
-            node.has_condition("Ready", "True") && node.spec()["unschedulable"] != true && selects(topologies, node)
+            node.has_condition("Ready", "True")
+                && !NodeSpec::new(node.spec()).unschedulable()
+                && selects(topologies, node)
         };
         nodes.into_iter().filter(is_usable).min_by_key(|node| {
             let volumes = Query::all(VOLUMES).matching_labels(&json!({NODE: node.name()}));
             let is_full = claim.is_some_and(|claim| !capacity::has_room(node, claim));
-            (is_full, items(&node.spec()["taints"]).len(), self.state.count(&volumes))
+            (
+                is_full,
+                NodeSpec::new(node.spec()).taints().len(),
+                self.state.count(&volumes),
+            )
         })
     }
 }
 
 fn new_volume(claim: &Claim, class: &Class, node: &str) -> Value {
-    let (name, driver) = (name(claim), &class.spec.provisioner);
+    let name = name(claim);
+    let driver = &class.spec.provisioner;
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",

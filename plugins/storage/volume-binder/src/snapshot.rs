@@ -5,7 +5,10 @@ use crate::{
     quantity,
     view::VolumeSnapshot,
 };
-use sampan_sdk::controller::Query;
+use sampan_sdk::{
+    controller::Query,
+    views::{self, ObjectMeta, PersistentVolumeStatus, VolumeSnapshotError, VolumeSnapshotStatus},
+};
 use serde_json::json;
 
 const PROTECTION: &str = "snapshot.storage.kubernetes.io/volumesnapshot-bound-protection";
@@ -30,19 +33,20 @@ impl Reconciliation<'_> {
             }
             return;
         }
+
         let mut patch = finalizer(snapshot, PROTECTION, true);
         let mut error = snapshot.status.data.error.clone();
         if node_of(snapshot).is_none() {
             let claim = &snapshot.spec.source.persistent_volume_claim_name;
             match self.data_of_claim(&snapshot.key.namespace, claim) {
                 Ok((data, node)) => {
-                    patch["metadata"]["labels"][NODE] = node.into();
-                    patch["metadata"]["annotations"][SOURCE] = data.into();
+                    patch[views::VolumeSnapshot::METADATA][ObjectMeta::LABELS][NODE] = node.into();
+                    patch[views::VolumeSnapshot::METADATA][ObjectMeta::ANNOTATIONS][SOURCE] = data.into();
                 }
                 Err(why) => {
                     self.plan.requeue_after(&snapshot.key, RETRY_MS);
                     // Only Kubernetes' snapshot controller sets the time. It would write its error again at once.
-                    if !snapshot.status()["error"]["time"].is_null() {
+                    if VolumeSnapshotStatus::new(snapshot.status()).error().time().is_some() {
                         return;
                     }
                     // The snapshot may yet be that of a CSI driver, whose controller has a finalizer of the same name.
@@ -52,18 +56,23 @@ impl Reconciliation<'_> {
             }
         }
         self.plan.patch(snapshot, patch);
+
         let bytes = snapshot.status.data.bytes.filter(|_| error.is_none());
-        let mut status = json!({"readyToUse": bytes.is_some(), "error": error.map(|message| json!({"message": message, "time": null}))});
+        let error = error.map(|message| VolumeSnapshotError::builder().message(message).time(None::<&str>));
+        let mut status = VolumeSnapshotStatus::builder()
+            .ready_to_use(bytes.is_some())
+            .error(error);
         if let Some(bytes) = bytes.filter(|_| snapshot.status.creation_time.is_none()) {
-            status["creationTime"] = self.now.as_str().into();
-            // VolSync waits for this field.
-            status["boundVolumeSnapshotContentName"] = format!("snapcontent-{}", snapshot.uid()).into();
-            status["restoreSize"] = quantity::format(bytes).into();
+            status = status
+                .creation_time(&self.now)
+                // VolSync waits for this field.
+                .bound_volume_snapshot_content_name(format!("snapcontent-{}", snapshot.uid()))
+                .restore_size(quantity::format(bytes));
             self.plan
                 .normal(snapshot, "SnapshotReady", "the snapshot is ready to use".to_owned());
             self.requeue_unsettled_claims(&snapshot.key.namespace);
         }
-        self.plan.patch_status(snapshot, status);
+        self.plan.patch_status(snapshot, status.build());
     }
 
     /// Returns the name of a claim's data on its node, and that node.
@@ -105,7 +114,8 @@ impl Reconciliation<'_> {
             self.state
                 .list(&Query::all(resource).with_field(&source, data).only(FIELDS))
         });
-        let mut copies = all.filter(|copy| copy.status()["data"].is_null() && !copy.is_deleting());
+        let mut copies =
+            all.filter(|copy| !PersistentVolumeStatus::new(copy.status()).data().is_set() && !copy.is_deleting());
         copies.find_map(|copy| {
             let node = self.get("nodes", node_of(&copy)?)?;
             let advice = if node.has_condition("Ready", "True") {

@@ -1,6 +1,6 @@
 //! The fields that the controller reads. A field is a `Value` if it is copied as it is, or if a library interprets it.
 use crate::quantity;
-use sampan_sdk::controller::Object;
+use sampan_sdk::{controller::Object, views::VolumeNodeAffinity};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use std::ops::Deref;
@@ -101,7 +101,10 @@ impl VolumeSpec {
     }
 
     pub fn node_terms(&self) -> &Value {
-        &self.node_affinity["required"]["nodeSelectorTerms"]
+        VolumeNodeAffinity::new(&self.node_affinity)
+            .required()
+            .node_selector_terms()
+            .json()
     }
 }
 

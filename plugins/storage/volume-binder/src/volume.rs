@@ -6,7 +6,10 @@ use crate::{
     objects::{CLAIMS, DELETE_DATA, PROVISIONING, annotation, claim_of, finalizer, has_driver, is_for, node_of},
     view::{Data, Volume},
 };
-use sampan_sdk::controller::{Object, Query};
+use sampan_sdk::{
+    controller::{Object, Query},
+    views::PersistentVolumeStatus,
+};
 use serde_json::json;
 
 const PROTECTION: &str = "kubernetes.io/pv-protection";
@@ -19,6 +22,7 @@ impl Reconciliation<'_> {
         if !volume.status.data.deleted && self.replace_node(volume) {
             return;
         }
+
         self.requeue_former_claims(volume);
         let claim = claim_of(volume)
             .and_then(|key| self.get_claim(&key.namespace, &key.name))
@@ -38,6 +42,7 @@ impl Reconciliation<'_> {
                 return;
             }
         }
+
         let is_unwanted =
             volume.spec.persistent_volume_reclaim_policy == "Delete" || volume.annotation(PROVISIONING).is_some();
         let was_bound = !volume.spec.claim_uid().is_empty();
@@ -46,6 +51,7 @@ impl Reconciliation<'_> {
         if is_external {
             self.set_phase(volume, "Released", None);
         }
+
         if volume.is_deleting() {
             if !(is_unwanted && has_driver(volume)) || self.delete_data(volume, &volume.status.data) {
                 self.plan.patch(volume, finalizer(volume, PROTECTION, false));
@@ -90,10 +96,11 @@ impl Reconciliation<'_> {
 
     pub fn set_phase(&mut self, volume: &Volume, phase: &str, message: Option<&str>) {
         if volume.phase() != phase {
-            self.plan.patch_status(
-                volume,
-                json!({"phase": phase, "message": message, "lastPhaseTransitionTime": self.now}),
-            );
+            let status = PersistentVolumeStatus::builder()
+                .phase(phase)
+                .message(message)
+                .last_phase_transition_time(&self.now);
+            self.plan.patch_status(volume, status.build());
         }
     }
 

@@ -87,6 +87,7 @@ fn plan(Request { volume, node, .. }: &Request) -> Result<StagePlan, String> {
     if !node.can_mount {
         return Err("a shared volume needs root: run the node as root".to_owned());
     }
+
     let fallback = parameter(volume, "fallbackProgram").filter(|_| !node.has_nfs);
     let (mount_flags, options) = mount_flags(volume);
     let share = match parameter(volume, "program").or(fallback) {

@@ -40,7 +40,8 @@ struct Owner<'a> {
 }
 
 pub fn reconcile(object: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
-    let (namespace, spec) = (&object.key.namespace, steps::spec::<Spec>(object)?);
+    let namespace = &object.key.namespace;
+    let spec = steps::spec::<Spec>(object)?;
     if !settings::is_name(&spec.claim_name) {
         return Err("spec.claimName is no name of a claim".to_owned());
     }
@@ -103,7 +104,8 @@ impl Owner<'_> {
 
     fn problem(&self) -> Option<(&'static str, String)> {
         let (Key { namespace, name, .. }, claim) = (&self.object.key, &self.spec.claim_name);
-        let (check, cleanup) = (&self.memory.check, &self.memory.cleanup);
+        let check = &self.memory.check;
+        let cleanup = &self.memory.cleanup;
         if let Some(loss) = &self.loss {
             let message = format!(
                 "claim {claim}: {loss}. Find out what deletes files at {}, and then run \

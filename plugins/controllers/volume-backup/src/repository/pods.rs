@@ -45,7 +45,7 @@ impl Owner<'_> {
         let is_copy = !is_live && !is_snapshot;
 
         let schedule = format!("{}{}", tags::SCHEDULE, task.schedule);
-        let own_tags = format!("{}{},{schedule}", tags::CLAIM, claim.uid());
+
         let all = tags::of(&claim.json)
             .into_iter()
             .chain([schedule])
@@ -67,16 +67,35 @@ impl Owner<'_> {
         }
         job::mount(&mut pod, &name, true);
 
+        let uid = claim.uid().to_owned();
+        self.set_save_variables(&mut pod, task, settings, backup, &uid);
+
+        let max_pause = is_copy.then(|| settings.max_pause_seconds.to_string());
+        Ok((pod, json!({MAX_PAUSE: max_pause})))
+    }
+
+    /// Tells `save.sh` what the earlier saves have left, and notes this attempt.
+    fn set_save_variables(
+        &mut self,
+        pod: &mut Value,
+        task: &Task,
+        settings: &Settings,
+        backup: &Object,
+        claim_uid: &str,
+    ) {
         let memory = &mut self.memory;
         let retries = !memory.attempt.is_empty() || memory.cleanup.failures > 0;
         if memory.attempt.is_empty() {
             backup.uid().clone_into(&mut memory.attempt);
         }
+
         // Until the last cleanup has succeeded, restic could count snapshots that are no backups.
         let keep = settings.keep.iter().filter(|_| memory.expired.is_empty());
         let keep = Vec::from_iter(keep.map(|(unit, count)| format!("--keep-{unit}={count}")));
-        let last = memory.last(&task.schedule, claim.uid()).cloned().unwrap_or_default();
+        let last = memory.last(&task.schedule, claim_uid).cloned().unwrap_or_default();
         let series = if last.is_emptied { backup.uid() } else { &last.series };
+        let own_tags = format!("{}{claim_uid},{}{}", tags::CLAIM, tags::SCHEDULE, task.schedule);
+
         let variables = [
             ("KEEP", keep.join(" ")),
             ("OWN_TAGS", own_tags),
@@ -86,11 +105,8 @@ impl Owner<'_> {
             ("SERIES", series.to_owned()),
             ("NEW_SERIES", backup.uid().to_owned()),
         ];
-        variables
-            .iter()
-            .for_each(|(name, value)| job::set_variable(&mut pod, name, value));
-
-        let max_pause = is_copy.then(|| settings.max_pause_seconds.to_string());
-        Ok((pod, json!({MAX_PAUSE: max_pause})))
+        for (name, value) in variables {
+            job::set_variable(pod, name, &value);
+        }
     }
 }

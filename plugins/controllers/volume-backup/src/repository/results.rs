@@ -78,7 +78,8 @@ impl Owner<'_> {
                 retention_error,
                 ..
             }) => {
-                let (id, message) = (saved.id.clone(), self.remember(task, backup, saved));
+                let id = saved.id.clone();
+                let message = self.remember(task, backup, saved);
                 self.expire(task, expired, retention_error);
                 json!({"phase": "Succeeded", "backup": id, "message": message})
             }

@@ -14,6 +14,7 @@ use sampan_sdk::{
     controller::{Key, Object, Query},
     serde_json::json,
     time,
+    views::{Job, JobSpec, ObjectMeta, PodSpec, PodTemplateSpec},
 };
 
 /// The tasks that run on one node at a time. Each save needs room for a copy of its volume.
@@ -262,16 +263,18 @@ impl Owner<'_> {
         let (mut pod, annotations) = self.pod(task, &settings, backup)?;
         if !task.node.is_empty() {
             // restic takes a lock for stale if its host is the own one, and its process is gone.
-            pod["hostname"] = derived_name("restic", &format!("{} {}", self.label(), task.node)).into();
-            pod["nodeName"] = task.node.as_str().into();
+            pod[PodSpec::HOSTNAME] = derived_name("restic", &format!("{} {}", self.label(), task.node)).into();
+            pod[PodSpec::NODE_NAME] = task.node.as_str().into();
         }
         backup_model::job::tolerate_taints(&mut pod);
 
         let mut job = jobs::manifest(key, step_of(task.kind), pod, self.snapshot);
-        job["spec"]["template"]["metadata"]["labels"][REPOSITORY_LABEL] = self.label().into();
-        job["spec"]["template"]["metadata"]["annotations"] = annotations;
-        job["spec"]["activeDeadlineSeconds"] = settings.timeout_seconds.into();
-        job["spec"]["ttlSecondsAfterFinished"] = ORPHAN_SECONDS.into();
+        let spec = &mut job[Job::SPEC];
+        let metadata = &mut spec[JobSpec::TEMPLATE][PodTemplateSpec::METADATA];
+        metadata[ObjectMeta::LABELS][REPOSITORY_LABEL] = self.label().into();
+        metadata[ObjectMeta::ANNOTATIONS] = annotations;
+        spec[JobSpec::ACTIVE_DEADLINE_SECONDS] = settings.timeout_seconds.into();
+        spec[JobSpec::TTL_SECONDS_AFTER_FINISHED] = ORPHAN_SECONDS.into();
         self.plan.apply(self.snapshot, job)
     }
 }
