@@ -87,7 +87,8 @@ impl<H: Host> Api<H> {
     /// Visits the items of a list page by page, and returns its revision.
     pub fn list(&mut self, path: &str, accept: &str, mut visit: impl FnMut(&Value)) -> Result<String, Error> {
         let separator = if path.contains('?') { '&' } else { '?' };
-        let (mut limit, mut next) = (PAGE, String::new());
+        let mut limit = PAGE;
+        let mut next = String::new();
         loop {
             let page = match self.get_as(&format!("{path}{separator}limit={limit}&continue={next}"), accept) {
                 Err(Error::TooLarge(_)) if limit > 1 => {
@@ -199,6 +200,7 @@ impl<H: Host> Api<H> {
         watch: Option<Duration>,
     ) -> Result<Response, Error> {
         self.check_pause()?;
+
         let server = &self.servers[0];
         let timeout = watch.unwrap_or(body.map_or(self.read_timeout, |_| WRITE_TIMEOUT));
         let mut headers = vec![
@@ -215,6 +217,7 @@ impl<H: Host> Api<H> {
             timeout,
             until_line: watch.is_some(),
         };
+
         let response = self.host.send(&request, &mut || {}).map_err(|cause| {
             if cause.starts_with(sampan_image_http::TOO_LARGE) {
                 Error::TooLarge(format!("{server}: {cause}"))
@@ -222,6 +225,7 @@ impl<H: Host> Api<H> {
                 Error::Unreachable(format!("no answer from {server}: {cause}"))
             }
         })?;
+
         let pause = match (response.status, response.retry_after) {
             (429 | 500.., Some(pause)) => pause.clamp(SHORT_PAUSE, MAX_PAUSE),
             (429, None) => SHORT_PAUSE,

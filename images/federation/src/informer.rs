@@ -6,7 +6,7 @@ use crate::{
     api::{Api, Error, METADATA_LIST},
     work,
 };
-use federation_model::{CLUSTER, text};
+use federation_model::{CLUSTER, metadata};
 use sampan_image_http::Host;
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
@@ -43,13 +43,14 @@ impl Informer {
         }
         let mut versions = BTreeMap::new();
         let revision = hub.list(&self.path, METADATA_LIST, |work| {
-            let metadata = &work["metadata"];
-            versions.insert(text(&metadata["name"]).to_owned(), metadata["resourceVersion"].clone());
+            let metadata = metadata(work);
+            versions.insert(metadata.name().to_owned(), metadata.resource_version().to_owned());
         })?;
         self.works.retain(|name, _| versions.contains_key(name));
+
         let mut is_consistent = true;
         for (name, version) in versions {
-            let is_listed = |work: &Value| work["metadata"]["resourceVersion"] == version;
+            let is_listed = |work: &Value| metadata(work).resource_version() == version;
             if !self.works.get(&name).is_some_and(is_listed) {
                 let work = hub.find(&format!("{}/{name}", work::collection()))?;
                 is_consistent &= work.as_ref().is_some_and(is_listed);

@@ -1,7 +1,8 @@
 //! The objects in the member. An object without the label of this hub is never changed or deleted: each write has a
 //! precondition, so that this also holds if someone creates or replaces the object at the same moment.
 use crate::api::{Api, Error, JSON, METADATA, escape};
-use federation_model::{HUB, api_path, quantities, requests, resource_of, text};
+use federation_model::{HUB, api_path, metadata, quantities, requests, resource_of, text};
+use object_views::{Node, ObjectMeta, Pod};
 use pod_model::{conditions, quantity, resources::Resources};
 use sampan_image_http::Host;
 use serde_json::{Value, json};
@@ -66,7 +67,7 @@ impl<H: Host> Member<H> {
             Some(object) => Some(object),
             None => self.api.find(&path)?,
         };
-        let is_foreign = |object: &Value| object["metadata"]["labels"][HUB] != self.hub_id;
+        let is_foreign = |object: &Value| metadata(object).labels().get(HUB) != Some(&self.hub_id);
         if object.as_ref().is_some_and(is_foreign) {
             let message = "the member has an object of this name that the hub did not make";
             return Err(Failure::Object("NameTaken", message.to_owned()));
@@ -95,11 +96,12 @@ impl<H: Host> Member<H> {
         {
             return Ok(known.clone());
         }
+
         let mut labelled = manifest.clone();
-        labelled["metadata"]["labels"][HUB] = json!(self.hub_id);
+        labelled["metadata"][ObjectMeta::LABELS][HUB] = json!(self.hub_id);
         let written = match object {
             Some(object) => {
-                labelled["metadata"]["uid"] = object["metadata"]["uid"].clone();
+                labelled["metadata"][ObjectMeta::UID] = metadata(&object).json()[ObjectMeta::UID].clone();
                 self.api.apply(&path, &labelled)?
             }
             None => self.create(&path, labelled)?,
@@ -110,14 +112,15 @@ impl<H: Host> Member<H> {
 
     fn create(&mut self, path: &str, mut object: Value) -> Result<Value, Error> {
         // A creation ignores the version, and no existing object has this one.
-        object["metadata"]["resourceVersion"] = json!("1");
+        object["metadata"][ObjectMeta::RESOURCE_VERSION] = json!("1");
         match self.api.apply(path, &object) {
             Err(Error::Refused(404, _)) => {}
             written => return written,
         }
+
         // The namespace is missing, or the kind has been removed.
         self.discovery.clear();
-        let metadata = json!({"name": object["metadata"]["namespace"]});
+        let metadata = json!({"name": metadata(&object).namespace()});
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
         match self.api.post("/api/v1/namespaces", &namespace) {
             Ok(_) | Err(Error::Refused(409, _)) => self.api.apply(path, &object),
@@ -133,7 +136,7 @@ impl<H: Host> Member<H> {
         };
         self.applied.remove(&found.path);
         if let Some(object) = found.object {
-            let preconditions = json!({"uid": object["metadata"]["uid"]});
+            let preconditions = json!({"uid": metadata(&object).json()[ObjectMeta::UID]});
             let options = json!({"preconditions": preconditions, "propagationPolicy": "Background"});
             self.api.delete(&found.path, &options)?;
         }
@@ -141,7 +144,8 @@ impl<H: Host> Member<H> {
     }
 
     fn path(&mut self, manifest: &Value) -> Result<String, Failure> {
-        let (version, kind) = (text(&manifest["apiVersion"]), text(&manifest["kind"]));
+        let version = text(&manifest["apiVersion"]);
+        let kind = text(&manifest["kind"]);
         let root = api_path(version);
         if self
             .discovery
@@ -155,37 +159,40 @@ impl<H: Host> Member<H> {
             let message = format!("the member has no kind {kind} in {version}");
             return Err(Failure::Object("KindMissing", message));
         };
-        let metadata = &manifest["metadata"];
-        let parts = [&metadata["namespace"], &resource["name"], &metadata["name"]];
-        Ok(format!(
-            "{root}/namespaces/{}",
-            parts.map(|part| escape(text(part))).join("/")
-        ))
+
+        let metadata = metadata(manifest);
+        let parts = [metadata.namespace(), text(&resource["name"]), metadata.name()];
+        Ok(format!("{root}/namespaces/{}", parts.map(escape).join("/")))
     }
 
     /// Returns the resources of the nodes that take pods, and the requests of the pods on them that the hub may list.
     pub fn resource_summary(&mut self) -> Result<Value, Error> {
-        let (mut allocatable, mut allocated, mut nodes) = (Resources::default(), Resources::default(), Vec::new());
+        let mut allocatable = Resources::default();
+        let mut nodes = Vec::new();
         self.api.list("/api/v1/nodes", JSON, |node| {
-            if conditions::is_true(&node["status"], "Ready") && node["spec"]["unschedulable"] != true {
-                allocatable = allocatable.plus(quantities(&node["status"]["allocatable"]));
-                nodes.push(node["metadata"]["name"].clone());
+            let node = Node::new(node);
+            if conditions::is_true(node.status().json(), "Ready") && !node.spec().unschedulable() {
+                allocatable = allocatable.plus(quantities(node.status().allocatable().json()));
+                nodes.push(node.metadata().name().to_owned());
             }
         })?;
+
+        let mut allocated = Resources::default();
         let of_namespace = |name: &String| format!("/api/v1/namespaces/{}/pods", escape(name));
         let all = self.namespaces.is_empty().then(|| "/api/v1/pods".to_owned());
         for path in self.namespaces.iter().map(of_namespace).chain(all) {
             self.api.list(&path, JSON, |pod| {
-                if nodes.contains(&pod["spec"]["nodeName"]) && !pod_model::is_finished(text(&pod["status"]["phase"])) {
-                    allocated = allocated.plus(requests(&pod["spec"]));
+                let pod = Pod::new(pod);
+                let is_on_nodes = nodes.iter().any(|node| node == pod.spec().node_name());
+                if is_on_nodes && !pod_model::is_finished(pod.status().phase()) {
+                    allocated = allocated.plus(requests(pod.spec().json()));
                 }
             })?;
         }
+
         let format = |sum: Resources| {
-            let (cpu, memory) = (
-                quantity::format_millis(sum.milli_cpu),
-                quantity::format_bytes(sum.memory),
-            );
+            let cpu = quantity::format_millis(sum.milli_cpu);
+            let memory = quantity::format_bytes(sum.memory);
             json!({"cpu": cpu, "memory": memory, "pods": sum.pods.to_string()})
         };
         Ok(json!({"allocatable": format(allocatable), "allocated": format(allocated)}))
@@ -193,17 +200,22 @@ impl<H: Host> Member<H> {
 }
 
 fn is_same_version(one: &Value, other: &Value) -> bool {
-    ["uid", "resourceVersion"]
-        .iter()
-        .all(|field| one["metadata"][field] == other["metadata"][field])
+    let version = |object| (metadata(object).uid(), metadata(object).resource_version());
+    version(one) == version(other)
 }
 
 /// Returns the parts of an object that the worker reads.
 fn summary(object: &Value) -> Value {
-    let fields = ["uid", "resourceVersion", "generation", "labels", "deletionTimestamp"];
+    let fields = [
+        ObjectMeta::UID.name,
+        ObjectMeta::RESOURCE_VERSION.name,
+        ObjectMeta::GENERATION.name,
+        ObjectMeta::LABELS.name,
+        ObjectMeta::DELETION_TIMESTAMP.name,
+    ];
     let metadata: Value = fields
         .into_iter()
-        .map(|name| (name, object["metadata"][name].clone()))
+        .map(|name| (name, metadata(object).json()[name].clone()))
         .collect();
     json!({"apiVersion": object["apiVersion"], "metadata": metadata, "status": object["status"]})
 }

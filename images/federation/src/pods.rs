@@ -5,7 +5,8 @@ use crate::{
     clock::now_seconds,
     time,
 };
-use federation_model::{items, text};
+use federation_model::{metadata, text};
+use object_views::OwnerReference;
 use sampan_image_http::Host;
 use serde_json::Value;
 
@@ -28,20 +29,20 @@ pub fn remain<H: Host>(api: &mut Api<H>, entry: &Value) -> Result<bool, Error> {
     let Some(kind) = owner_kind(entry) else {
         return Ok(false);
     };
-    let is_own = |owner: &Value| {
-        let name = text(&owner["name"]);
+
+    let is_own = |owner: OwnerReference<'_>| {
+        let name = owner.name();
         // The name of a ReplicaSet ends with a hash, and that of a Job with a time.
         let stem = name.rsplit_once('-').map_or("", |(stem, _)| stem);
-        owner["kind"] == kind && entry["metadata"]["name"] == if entry["kind"] == kind { name } else { stem }
+        owner.kind() == kind && metadata(entry).name() == if entry["kind"] == kind { name } else { stem }
     };
-    let path = format!(
-        "/api/v1/namespaces/{}/pods",
-        escape(text(&entry["metadata"]["namespace"]))
-    );
-    let (now_ms, mut found) = (now_seconds() * 1000, false);
+    let path = format!("/api/v1/namespaces/{}/pods", escape(metadata(entry).namespace()));
+
+    let now_ms = now_seconds() * 1000;
+    let mut found = false;
     api.list(&path, METADATA_LIST, |pod| {
-        let end = time::parse(text(&pod["metadata"]["deletionTimestamp"]));
-        found |= items(&pod["metadata"]["ownerReferences"]).iter().any(is_own)
+        let end = metadata(pod).deletion_timestamp().and_then(time::parse);
+        found |= metadata(pod).owner_references().iter().any(is_own)
             && end.is_none_or(|end| now_ms < end.saturating_add(OVERDUE_MS));
     })?;
     Ok(found)

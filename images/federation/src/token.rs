@@ -12,7 +12,8 @@ pub struct Validity {
 pub fn validity(token: &str) -> Option<Validity> {
     let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: Value = serde_json::from_slice(&claims).ok()?;
-    let (issued_at, expires_at) = (claims["iat"].as_u64()?, claims["exp"].as_u64()?);
+    let issued_at = claims["iat"].as_u64()?;
+    let expires_at = claims["exp"].as_u64()?;
     Some(Validity {
         renew_at: issued_at + expires_at.saturating_sub(issued_at) / 3,
         expires_at,

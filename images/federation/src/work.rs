@@ -6,7 +6,8 @@ use crate::{
     member::{Failure, Member},
     pods, time,
 };
-use federation_model::{API_VERSION, FINALIZER, NAMESPACE, is_listed, items, object_id, text};
+use federation_model::{API_VERSION, FINALIZER, NAMESPACE, is_listed, items, metadata, object_id, text};
+use object_views::{Condition, CronJob, CronJobStatus, DeploymentStatus, ObjectMeta};
 use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Map, Value, json};
@@ -51,8 +52,13 @@ pub fn with_condition(status: &Value, kind: &str, reason: Option<&str>, message:
     let reason = reason.unwrap_or(kind);
     let now = time::format(now_seconds() * 1000);
     let mut all = conditions::all(status).to_vec();
-    let new = json!({"type": kind, "status": is_true, "reason": reason, "message": message, "lastTransitionTime": now});
-    conditions::set(&mut all, new);
+    let new = Condition::builder()
+        .type_(kind)
+        .status(is_true)
+        .reason(reason)
+        .message(message)
+        .last_transition_time(now);
+    conditions::set(&mut all, new.build());
     all.into()
 }
 
@@ -63,12 +69,14 @@ pub fn sync<H: Host>(
     hub: &mut Api<H>,
     member: &mut Member<H>,
 ) -> Result<Option<Value>, Failed> {
-    let path = format!("{}/{}", collection(), text(&work["metadata"]["name"]));
+    let path = format!("{}/{}", collection(), metadata(work).name());
     let mut write = |path: &str, patch: Value| hub.merge(path, &patch).map_err(Failed::Hub);
     let mut problems = Problems::default();
+
     let known = items(&work["status"]["manifests"]);
     let mut entries: Vec<Value> = known.iter().map(entry).collect();
-    let (mut found, mut provided) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut provided = Vec::new();
     for manifest in wanted(work) {
         let read = deciding(manifest, work, all).and_then(|manifest| Ok((manifest, member.read(manifest)?)));
         if matches!(read, Err(Failure::Object("NameTaken", _)))
@@ -84,6 +92,7 @@ pub fn sync<H: Host>(
         let manifests = [known, &entries[known.len()..]].concat();
         write(&format!("{path}/status"), json!({"status": {"manifests": manifests}}))?;
     }
+
     for (manifest, found) in found {
         // The replicas of an object whose change is refused still run.
         let before = found.object.as_ref().map(|object| report(manifest, object, false));
@@ -95,18 +104,20 @@ pub fn sync<H: Host>(
     }
     entries.retain(|entry| among(&provided, entry).is_none());
     entries.extend(provided);
+
     let left = remove_unwanted(entries, work, all, member, &mut problems)?;
     if is_deleting(work) && left.is_empty() {
-        let finalizers = items(&work["metadata"]["finalizers"]).iter();
-        let others: Vec<&Value> = finalizers.filter(|other| *other != FINALIZER).collect();
-        let metadata = json!({"finalizers": others, "resourceVersion": work["metadata"]["resourceVersion"]});
+        let finalizers = metadata(work).finalizers().iter();
+        let others: Vec<&str> = finalizers.filter(|other| *other != FINALIZER).collect();
+        let metadata =
+            json!({"finalizers": others, "resourceVersion": metadata(work).json()[ObjectMeta::RESOURCE_VERSION]});
         return write(&path, json!({"metadata": metadata})).map(|_| None);
     }
+
     let messages: Vec<&str> = problems.0.iter().take(MAX_NAMED).map(|(_, text)| &**text).collect();
     let reason = problems.0.first().map(|(reason, _)| *reason);
     let conditions = with_condition(&work["status"], "Applied", reason, &messages.join("; "));
-    let status =
-        json!({"observedGeneration": work["metadata"]["generation"], "manifests": left, "conditions": conditions});
+    let status = json!({"observedGeneration": metadata(work).json()[ObjectMeta::GENERATION], "manifests": left, "conditions": conditions});
     if status == work["status"] {
         return Ok(None);
     }
@@ -135,10 +146,11 @@ fn remove_unwanted<H: Host>(
         }
         ending.extend((remain != Some(false)).then(|| entry.clone()));
     }
+
     let is_used_by_others = |entry: &Value| {
-        let is_beside = |one: &Value| one["metadata"]["namespace"] == entry["metadata"]["namespace"];
+        let is_beside = |one: &Value| metadata(one).namespace() == metadata(entry).namespace();
         all.iter().any(|other| {
-            other["metadata"]["name"] != work["metadata"]["name"]
+            metadata(other).name() != metadata(work).name()
                 && is_listed(&other["spec"], "inUse", &object_id(entry))
                 && items(&other["status"]["manifests"])
                     .iter()
@@ -160,7 +172,7 @@ fn remove_unwanted<H: Host>(
 }
 
 pub fn is_deleting(object: &Value) -> bool {
-    !object["metadata"]["deletionTimestamp"].is_null()
+    metadata(object).has(ObjectMeta::DELETION_TIMESTAMP)
 }
 
 fn wanted(work: &Value) -> &[Value] {
@@ -176,13 +188,8 @@ fn identity(manifest: &Value) -> [&str; 4] {
     let group = text(&manifest["apiVersion"])
         .split_once('/')
         .map_or("", |(group, _)| group);
-    let metadata = &manifest["metadata"];
-    [
-        group,
-        text(&manifest["kind"]),
-        text(&metadata["namespace"]),
-        text(&metadata["name"]),
-    ]
+    let metadata = metadata(manifest);
+    [group, text(&manifest["kind"]), metadata.namespace(), metadata.name()]
 }
 
 fn among(manifests: &[Value], manifest: &Value) -> Option<usize> {
@@ -199,7 +206,7 @@ fn deciding<'a>(manifest: &'a Value, work: &Value, all: &[&'a Value]) -> Result<
     match sharing.min_by_key(|(other, _)| retains(other)) {
         Some((_, theirs)) if retains(work) => Ok(theirs),
         Some((other, theirs)) if theirs != manifest => {
-            let message = format!("the Work {} has it with other content", other["metadata"]["name"]);
+            let message = format!("the Work \"{}\" has it with other content", metadata(other).name());
             Err(Failure::Object("PolicyConflict", message))
         }
         _ => Ok(manifest),
@@ -215,25 +222,29 @@ fn entry(manifest: &Value) -> Value {
 /// Returns the entry of an object with the counts of its status, and the conditions of a workload.
 fn report(manifest: &Value, object: &Value, is_applied: bool) -> Value {
     let mut counts: Map<String, Value> = object["status"].as_object().cloned().unwrap_or_default();
-    let observed = counts.remove("observedGeneration").unwrap_or_default();
-    counts.retain(|name, count| count.is_u64() && name != "collisionCount");
-    if let Some(jobs) = object["status"]["active"].as_array() {
-        counts.insert("active".to_owned(), jobs.len().into());
+    let observed = counts
+        .remove(DeploymentStatus::OBSERVED_GENERATION.name)
+        .unwrap_or_default();
+    counts.retain(|name, count| count.is_u64() && name != DeploymentStatus::COLLISION_COUNT.name);
+    if let Some(jobs) = CronJob::new(object).status().active().json().as_array() {
+        counts.insert(CronJobStatus::ACTIVE.into(), jobs.len().into());
     }
+
     let has_rollouts = object["apiVersion"] == "apps/v1";
-    let is_observed = !has_rollouts || observed == object["metadata"]["generation"];
+    let is_observed = !has_rollouts || observed == metadata(object).json()[ObjectMeta::GENERATION];
     let mut entry = entry(manifest);
     entry["status"] = counts.into();
     entry["current"] = json!(is_applied && is_observed && !is_deleting(object));
     if has_rollouts {
         let without_times = |condition: &Value| {
-            let field = |name| {
-                (
-                    name,
-                    text(&condition[name]).chars().take(MAX_MESSAGE).collect::<String>(),
-                )
-            };
-            Value::from_iter(["type", "status", "reason", "message"].map(field))
+            let condition = Condition::new(condition);
+            let cut = |text: &str| String::from_iter(text.chars().take(MAX_MESSAGE));
+            Condition::builder()
+                .type_(cut(condition.type_()))
+                .status(cut(condition.status()))
+                .reason(cut(condition.reason()))
+                .message(cut(condition.message()))
+                .build()
         };
         entry["conditions"] = conditions::all(&object["status"]).iter().map(without_times).collect();
     }

@@ -8,7 +8,8 @@ use crate::{
     work::{self, Failed},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use federation_model::{API_VERSION, NAMESPACE, TOKEN_SECONDS, items, text, token_path, worker_name};
+use federation_model::{API_VERSION, NAMESPACE, TOKEN_SECONDS, items, metadata, text, token_path, worker_name};
+use object_views::{TokenRequest, TokenRequestStatus};
 use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Value, json};
@@ -38,11 +39,8 @@ struct Schedule {
 }
 
 fn version_of(work: &Value) -> Value {
-    json!([
-        work["metadata"]["uid"],
-        work["metadata"]["generation"],
-        work::is_deleting(work)
-    ])
+    let metadata = metadata(work);
+    json!([metadata.uid(), metadata.generation(), work::is_deleting(work)])
 }
 
 pub struct Worker<H> {
@@ -121,6 +119,7 @@ impl<H: Host> Worker<H> {
             // A watch on a dead connection looks like one without events.
             self.informer.invalidate();
         }
+
         // The Works come first: the controller believes their counts as soon as the member is ready.
         let synced = self.sync_due();
         // The answer to the controller's ping shows that this loop runs.
@@ -138,6 +137,7 @@ impl<H: Host> Worker<H> {
                 Err(error) => self.log(format!("cannot sum up the member's resources: {error}")),
             }
         }
+
         let mut fields = status.as_object().into_iter().flatten();
         if fields.any(|(name, value)| self.status[name] != *value) {
             let mut written = self
@@ -145,6 +145,7 @@ impl<H: Host> Worker<H> {
                 .merge(&format!("{cluster}/status"), &json!({"status": status}))?;
             self.status = written["status"].take();
         }
+
         match synced {
             Err(Failed::Hub(error)) => Err(error),
             _ => Ok(()),
@@ -181,6 +182,7 @@ impl<H: Host> Worker<H> {
         if !self.informer.refresh(&mut self.hub).map_err(Failed::Hub)? || self.failure.is_some() {
             return Ok(false);
         }
+
         self.schedules.retain(|name, _| self.informer.works.contains_key(name));
         let now = self.hub.host.now();
         for (name, work) in &self.informer.works {
@@ -196,6 +198,7 @@ impl<H: Host> Worker<H> {
                 );
             }
         }
+
         // The longest wait comes first, so a Work whose pass always fails holds up no other.
         let mut due: Vec<_> = self.schedules.iter_mut().filter(|(_, one)| one.due <= now).collect();
         due.sort_by_key(|(_, schedule)| schedule.due);
@@ -252,10 +255,12 @@ impl<H: Host> Worker<H> {
         let spec = json!({"expirationSeconds": TOKEN_SECONDS});
         let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
         let issued = self.member.api.post(&token_path(&self.member.hub_id), &request)?;
-        let token = issued["status"]["token"].as_str();
-        let token = token.ok_or_else(|| Error::Unreachable("the response has no token".to_owned()))?;
+        let status = TokenRequest::new(&issued).status();
+        if !status.has(TokenRequestStatus::TOKEN) {
+            return Err(Error::Unreachable("the response has no token".to_owned()));
+        }
         let path = format!("/api/v1/namespaces/{NAMESPACE}/secrets/{}", worker_name(&self.name));
-        let patch = json!({"data": {"token": BASE64_STANDARD.encode(token)}});
+        let patch = json!({"data": {"token": BASE64_STANDARD.encode(status.token())}});
         self.hub.merge(&path, &patch).map(drop)
     }
 

@@ -35,7 +35,8 @@ impl Host for Wasi {
         let outgoing = outgoing(request, self.user_agent).ok_or("the URL or a header is invalid")?;
         let body = outgoing.body().map_err(|()| "the request has no body")?;
         // The node's default timeouts may be shorter than the request's.
-        let (options, nanos) = (RequestOptions::new(), request.timeout.as_nanos().try_into().ok());
+        let options = RequestOptions::new();
+        let nanos = request.timeout.as_nanos().try_into().ok();
         let _ = options.set_first_byte_timeout(nanos);
         let _ = options.set_between_bytes_timeout(nanos);
         let future = outgoing_handler::handle(outgoing, Some(options)).map_err(explain)?;

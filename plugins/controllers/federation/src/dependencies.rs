@@ -1,9 +1,10 @@
 //! The objects that a manifest needs beside it.
 use crate::works::Role;
-use federation_model::{items, pod_template, text};
+use federation_model::{metadata, pod_template};
 use sampan_sdk::{
     controller::{Key, Object, Query, Snapshot},
     pod_model::references,
+    views::{Ingress, PodSpec, PodTemplateSpec, Secret, ServiceAccount, ServiceSpec},
 };
 use serde_json::{Value, json};
 
@@ -13,33 +14,35 @@ const CLAIM: &str = "PersistentVolumeClaim";
 /// Returns the kind and the name of each object that a manifest names. Members often have accounts, credentials of registries
 /// and certificates of their own, so those are optional.
 fn named(manifest: &Value) -> Vec<(&'static str, &str, Role)> {
-    let mut found = Vec::new();
-    let pod = &pod_template(manifest)["spec"];
-    found.extend(references::config_maps(pod).map(|name| ("ConfigMap", name, Role::Dependency)));
-    found.extend(references::secrets(pod).map(|name| ("Secret", name, Role::Dependency)));
-    let account = pod["serviceAccountName"].as_str().or(pod["serviceAccount"].as_str());
-    found.extend(account.map(|name| ("ServiceAccount", name, Role::Optional)));
-    for (kind, list, pointer, role) in [
-        ("Secret", &pod["imagePullSecrets"], "/name", Role::Dependency),
-        (
-            "Secret",
-            &pod["volumes"],
-            "/csi/nodePublishSecretRef/name",
-            Role::Optional,
-        ),
-        (
-            CLAIM,
-            &pod["volumes"],
-            "/persistentVolumeClaim/claimName",
-            Role::Optional,
-        ),
-        // Of a ServiceAccount, and of an Ingress.
-        ("Secret", &manifest["imagePullSecrets"], "/name", Role::Optional),
-        ("Secret", &manifest["spec"]["tls"], "/secretName", Role::Optional),
-    ] {
-        let names = items(list).iter().filter_map(|item| item.pointer(pointer)?.as_str());
-        found.extend(names.map(|name| (kind, name, role)));
+    let pod = PodTemplateSpec::new(pod_template(manifest)).spec();
+    let config_maps = references::config_maps(pod.json()).map(|name| ("ConfigMap", name, Role::Dependency));
+    let secrets = references::secrets(pod.json()).map(|name| ("Secret", name, Role::Dependency));
+    let mut found = Vec::from_iter(config_maps.chain(secrets));
+
+    let account = if pod.has(PodSpec::SERVICE_ACCOUNT_NAME) {
+        pod.service_account_name()
+    } else {
+        pod.service_account()
+    };
+    found.push(("ServiceAccount", account, Role::Optional));
+    for secret in pod.image_pull_secrets() {
+        found.push(("Secret", secret.name(), Role::Dependency));
     }
+    for volume in pod.volumes() {
+        found.push(("Secret", volume.csi().node_publish_secret_ref().name(), Role::Optional));
+    }
+    for volume in pod.volumes() {
+        found.push((CLAIM, volume.persistent_volume_claim().claim_name(), Role::Optional));
+    }
+
+    for secret in ServiceAccount::new(manifest).image_pull_secrets() {
+        found.push(("Secret", secret.name(), Role::Optional));
+    }
+    for tls in Ingress::new(manifest).spec().tls() {
+        found.push(("Secret", tls.secret_name(), Role::Optional));
+    }
+
+    found.retain(|(_, name, _)| !name.is_empty());
     found
 }
 
@@ -52,7 +55,7 @@ pub fn ids(manifest: &Value) -> impl Iterator<Item = String> {
 
 /// Returns the hub's objects that go with a manifest: those that it names, and the Services that select its pods.
 pub fn read(manifest: &Value, snapshot: &dyn Snapshot) -> Vec<(Object, Role)> {
-    let namespace = text(&manifest["metadata"]["namespace"]);
+    let namespace = metadata(manifest).namespace();
     let mut found = Vec::new();
     for (kind, name, role) in named(manifest).into_iter().filter(|(kind, ..)| *kind != CLAIM) {
         let key = Key::new(&format!("{}s", kind.to_lowercase()), namespace, name);
@@ -64,10 +67,14 @@ pub fn read(manifest: &Value, snapshot: &dyn Snapshot) -> Vec<(Object, Role)> {
         }
         found.push((object, role));
     }
-    if let Some(metadata) = pod_template(manifest).get("metadata") {
+
+    if let Some(metadata) = pod_template(manifest).get(PodTemplateSpec::METADATA.name) {
         let pod = Object::new(Key::default(), 0, json!({"metadata": metadata}));
         let mut services = snapshot.list(&Query::in_namespace("services", namespace));
-        services.retain(|one| is_portable(one) && pod.matches(&json!({"matchLabels": one.spec()["selector"]})));
+        services.retain(|one| {
+            let labels = ServiceSpec::new(one.spec()).selector();
+            is_portable(one) && pod.matches(&json!({"matchLabels": labels.json()}))
+        });
         found.extend(services.into_iter().map(|service| (service, Role::Dependency)));
     }
     found
@@ -79,7 +86,7 @@ pub fn is_portable(object: &Object) -> bool {
         ("configmaps", "kube-root-ca.crt") | ("serviceaccounts", "default") => true,
         ("services", "kubernetes") => object.key.namespace == "default",
         ("services", "kube-dns") => object.key.namespace == "kube-system",
-        ("secrets", _) => object.json["type"] == "kubernetes.io/service-account-token",
+        ("secrets", _) => Secret::new(&object.json).type_() == "kubernetes.io/service-account-token",
         _ => false,
     };
     !is_local && !object.is_deleting()

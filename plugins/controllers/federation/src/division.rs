@@ -8,7 +8,7 @@ use crate::{
     works,
 };
 use federation_model::{items, pod_template, quantities, requests};
-use sampan_sdk::controller::Object;
+use sampan_sdk::{controller::Object, views::PodTemplateSpec};
 use serde_json::{Value, json};
 
 /// One member's part in a workload.
@@ -61,7 +61,7 @@ pub fn replicas(policy: &Policy, template: &Template, members: &[Member]) -> Opt
     let preference = policy.weights();
     let is_dynamic = preference.dynamic_weight.is_some();
     let share = |member: &Member| {
-        let replicas = |spec| works::find(spec, &template.id)["spec"]["replicas"].as_u64();
+        let replicas = |spec| federation_model::replicas(works::find(spec, &template.id));
         let current = member.specs().find_map(replicas).unwrap_or(0);
         let rollout = member.rollout(&template.id);
         let weight = if is_dynamic {
@@ -78,12 +78,14 @@ pub fn replicas(policy: &Policy, template: &Template, members: &[Member]) -> Opt
             steps: member.steps,
         }
     };
+
     let shares: Vec<Share> = members.iter().map(share).collect();
     let unwanted = scaled_down(policy, &template.id, wanted);
     if !divides(policy) {
         let unwanted = unwanted.saturating_mul(members.len() as u64);
         return overridden(policy, template, members).map(|targets| with_cover(targets, &shares, unwanted));
     }
+
     let counted = shares
         .iter()
         .filter(|one| matches!(one.state, State::Ready | State::Silent));
@@ -114,7 +116,7 @@ fn overridden(policy: &Policy, template: &Template, members: &[Member]) -> Optio
         }
         let mut manifest = template.manifest.clone();
         overrides::apply(policy, &template.object, &member.cluster, &mut manifest).ok()?;
-        let replicas = manifest["spec"]["replicas"].as_u64()?;
+        let replicas = federation_model::replicas(&manifest)?;
         is_overridden |= replicas != wanted;
         Some(replicas)
     };
@@ -132,7 +134,7 @@ fn static_weight(preference: &WeightPreference, cluster: &Object) -> u64 {
 fn room(template: &Template, cluster: &Object) -> u64 {
     let summary = &cluster.status()["resourceSummary"];
     let free = quantities(&summary["allocatable"]).minus(quantities(&summary["allocated"]));
-    let pod = requests(&pod_template(&template.manifest)["spec"]);
+    let pod = requests(PodTemplateSpec::new(pod_template(&template.manifest)).spec().json());
     let limits = [
         free.milli_cpu.checked_div(pod.milli_cpu),
         free.memory.checked_div(pod.memory),

@@ -7,10 +7,11 @@ use crate::{
     templates::has_labels,
     works::{self, work_key},
 };
-use federation_model::{NAMESPACE, is_joined_for, text, worker_name};
+use federation_model::{NAMESPACE, is_joined_for, worker_name};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     time,
+    views::{Condition, DeploymentStatus},
 };
 use serde_json::Value;
 
@@ -57,7 +58,7 @@ impl Member {
         if self.is_worker_down {
             return Some("its worker does not run");
         }
-        let message = text(&self.cluster.condition("Ready")?["message"]);
+        let message = Condition::new(self.cluster.condition("Ready")?).message();
         (self.is_reachable() && !message.is_empty()).then_some(message)
     }
 
@@ -131,7 +132,8 @@ fn is_selected(policy: &Policy, cluster: &Object) -> bool {
 /// Returns a problem for each member that matches a policy, but is not joined for its namespace.
 pub fn not_joined(policy: &Policy, snapshot: &dyn Snapshot) -> Vec<Problem> {
     let problem = |cluster: &Object| {
-        let (name, namespace) = (cluster.name(), &policy.key.namespace);
+        let name = cluster.name();
+        let namespace = &policy.key.namespace;
         Problem::new(
             "NamespaceNotJoined",
             &format!("{name}: it is not joined for the namespace {namespace}"),
@@ -162,13 +164,14 @@ pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snap
     let clusters = snapshot.list(&Query::all(CLUSTERS));
     let selects = |cluster: &Object| !cluster.is_deleting() && selects(cluster);
     let selected: Value = clusters.iter().filter(|one| selects(one)).map(Object::name).collect();
+
     let member = |cluster: Object| {
         let work = snapshot.get(&work_key(cluster.name(), policy));
         let is_selected = selects(&cluster);
         let takes_part = work.as_ref().map_or(is_selected, |work| !work.is_deleting());
         let name = worker_name(cluster.name());
         let is_down =
-            |worker: &Object| worker.name() == name && worker.status()["readyReplicas"].as_u64().unwrap_or(0) == 0;
+            |worker: &Object| worker.name() == name && DeploymentStatus::new(worker.status()).ready_replicas() == 0;
         takes_part.then(|| Member {
             cluster,
             work,
@@ -203,7 +206,9 @@ pub fn awaited(policy: &Policy, snapshot: &dyn Snapshot) -> Vec<Problem> {
 /// Returns the members of a policy with their states, and requeues it for the next change of one.
 pub fn classify(policy: &Policy, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) -> Vec<Member> {
     let mut members = read(&policy.key, |cluster| is_selected(policy, cluster), snapshot);
-    let since = |member: &Member| time::parse(text(&member.cluster.condition("Ready")?["lastTransitionTime"]));
+    let since =
+        |member: &Member| time::parse(Condition::new(member.cluster.condition("Ready")?).last_transition_time()?);
+
     // Silence counts only while another member answers: otherwise the hub may be the one that is cut off.
     let answering = members
         .iter()
@@ -214,6 +219,7 @@ pub fn classify(policy: &Policy, snapshot: &dyn Snapshot, now_ms: u64, plan: &mu
     let toleration = toleration.max(least.unwrap_or(0));
     let return_step = policy.spec.failover.return_seconds.unwrap_or(DEFAULT_SECONDS);
     let any_ready_since = answering.filter_map(since).min();
+
     let mut has_lasted = |seconds: u64, times: u64, since: Option<u64>| {
         let end = since.map(|since| since.saturating_add(seconds.saturating_mul(times * 1000)));
         if let Some(end) = end.filter(|end| *end > now_ms) {
@@ -223,7 +229,8 @@ pub fn classify(policy: &Policy, snapshot: &dyn Snapshot, now_ms: u64, plan: &mu
     };
     for member in members.iter_mut().filter(|member| member.state == State::Ready) {
         let silent_since = since(member).zip(any_ready_since).map(|(own, other)| own.max(other));
-        let (is_reachable, own_since) = (member.is_reachable(), since(member));
+        let is_reachable = member.is_reachable();
+        let own_since = since(member);
         member.steps = match (is_reachable, member.spec()["evicted"] == true) {
             (true, false) => RETURN_STEPS,
             (true, true) => (0..RETURN_STEPS)

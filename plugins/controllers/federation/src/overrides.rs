@@ -28,9 +28,11 @@ pub fn apply(policy: &Policy, template: &Object, cluster: &Object, manifest: &mu
     };
     let rules = policy.spec.override_rules.iter().filter(applies);
     for overrider in rules.flat_map(|rule| &rule.overriders.plaintext) {
-        let (operator, path) = (overrider.operator.as_str(), overrider.path.as_str());
+        let operator = overrider.operator.as_str();
+        let path = overrider.path.as_str();
         if FIXED.contains(&path) || patch(manifest, operator, path, overrider.value.clone()).is_none() {
-            let (kind, name) = (text(&template.json["kind"]), template.name());
+            let kind = text(&template.json["kind"]);
+            let name = template.name();
             let message = format!("{}: cannot {operator} {path} in {kind} {name}", cluster.name());
             return Err(Problem::new("OverrideFailed", &message));
         }

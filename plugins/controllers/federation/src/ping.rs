@@ -5,6 +5,7 @@
 use sampan_sdk::{
     controller::{Object, Plan},
     pod_model::conditions,
+    views::Condition,
 };
 use serde_json::json;
 
@@ -27,8 +28,11 @@ pub fn check(cluster: &Object, now_ms: u64, plan: &mut Plan) {
         plan.patch_status(cluster, json!({"ping": now_ms}));
     } else if cluster.has_condition("Ready", "True") {
         let mut all = conditions::all(cluster.status()).to_vec();
-        for ready in all.iter_mut().filter(|condition| condition["type"] == "Ready") {
-            ready["message"] = json!("its reports are stale: its worker hangs, or does not reach the hub");
+        for ready in all
+            .iter_mut()
+            .filter(|condition| Condition::new(condition).type_() == "Ready")
+        {
+            ready[Condition::MESSAGE] = json!("its reports are stale: its worker hangs, or does not reach the hub");
         }
         plan.patch_status(cluster, json!({"conditions": all, "pong": null}));
     }

@@ -12,7 +12,10 @@ use crate::{
     works::{self, Item},
 };
 use federation_model::is_workload;
-use sampan_sdk::controller::{Key, Plan, Snapshot};
+use sampan_sdk::{
+    controller::{Key, Plan, Snapshot},
+    views::{Deployment, DeploymentSpec},
+};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -32,6 +35,7 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
         now_ms,
         formers: BTreeMap::new(),
     };
+
     let stored = snapshot.get(key);
     let Some(policy) = stored.as_ref().filter(|policy| !policy.is_deleting()) else {
         let mut members = members::read(key, |_| false, snapshot);
@@ -42,6 +46,7 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
         write(retention, &mut members, nothing, plan);
         return;
     };
+
     let policy = &match Policy::new(policy.clone()) {
         Ok(policy) => policy,
         Err(error) => {
@@ -49,12 +54,14 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
             return plan.warning(policy, "Unreadable", message);
         }
     };
+
     binding::write(policy, snapshot, plan);
     let mut problems = Vec::new();
     let templates = &templates::select(policy, snapshot, &mut problems, plan);
     let has_empty_selector = problems
         .iter()
         .any(|one| matches!(&*one.reason, "NothingSelected" | "KindMissing"));
+
     let mut members = members::classify(policy, snapshot, now_ms, plan);
     let mut delays = members::awaited(policy, snapshot);
     if delays.is_empty() {
@@ -63,17 +70,12 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
     for member in members.iter_mut().filter(|member| member.state != State::Excluded) {
         find_predecessors(key, member, templates, snapshot);
     }
+
     let assignments = assign(policy, templates, &members, snapshot);
-    let has_all = |(member, assignment): (&Member, &Result<Assignment<'_>, Problem>)| {
-        let is_ready = |item: &Item| {
-            let rollout = member.rollout(&item.id);
-            rollout.is_ready() && *rollout.manifest == item.manifest
-        };
-        !member.counts() || assignment.as_ref().is_ok_and(|own| own.items.iter().all(is_ready))
-    };
     delays.extend(templates.iter().filter_map(|one| lacks_nodes(one, &members)));
     let is_ready = delays.is_empty() && members::any_ready(&members) && members.iter().zip(&assignments).all(has_all);
     problems.extend(delays);
+
     retention.phase = Phase::Active {
         policy,
         templates,
@@ -82,6 +84,15 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
     };
     problems.extend(write(retention, &mut members, assignments, plan));
     status::report(policy, templates, &members, &problems, snapshot, now_ms, plan);
+}
+
+/// Returns whether a member that counts has all that is assigned to it, and that is ready.
+fn has_all((member, assignment): (&Member, &Result<Assignment<'_>, Problem>)) -> bool {
+    let is_ready = |item: &Item| {
+        let rollout = member.rollout(&item.id);
+        rollout.is_ready() && *rollout.manifest == item.manifest
+    };
+    !member.counts() || assignment.as_ref().is_ok_and(|own| own.items.iter().all(is_ready))
 }
 
 fn why_none_fits(policy: &Policy, members: &[Member], snapshot: &dyn Snapshot) -> Option<Problem> {
@@ -133,7 +144,7 @@ fn assign<'a>(
         };
         for item in &mut items {
             if let Some(replicas) = shares.get(&*item.id) {
-                item.manifest["spec"]["replicas"] = json!(replicas);
+                item.manifest[Deployment::SPEC][DeploymentSpec::REPLICAS] = json!(replicas);
             }
         }
         Ok(Assignment { items, shares })

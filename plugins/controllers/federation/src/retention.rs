@@ -12,8 +12,11 @@ use crate::{
     workload_status,
     works::{self, Item, Role},
 };
-use federation_model::{is_listed, is_workload, items, needs_replacement, text};
-use sampan_sdk::controller::{Key, Object, Plan, Query, Snapshot};
+use federation_model::{is_listed, is_workload, items, metadata, needs_replacement, text};
+use sampan_sdk::{
+    controller::{Key, Object, Plan, Query, Snapshot},
+    views::{Deployment, DeploymentSpec},
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,16 +69,18 @@ impl Retention<'_> {
         for item in &mut formers {
             item.retained = self.why_awaited(item, member);
             if let Some(&replicas) = shares.get(&*item.id) {
-                item.manifest["spec"]["replicas"] = json!(replicas);
+                item.manifest[Deployment::SPEC][DeploymentSpec::REPLICAS] = json!(replicas);
                 if replicas > 0 {
                     item.retained = Some(AWAITS_REPLACEMENT.to_owned());
                 }
             }
         }
+
         let delays_leaving = |item: &Item| item.retained.is_some() && needs_replacement(&item.manifest);
         if member.cluster.is_deleting() && !formers.iter().any(delays_leaving) {
             formers.iter_mut().for_each(|item| item.retained = None);
         }
+
         let in_use = self.retain_used(member, &wanted, &mut formers);
         for item in formers.into_iter().filter(|item| item.retained.is_some()) {
             self.formers
@@ -156,6 +161,7 @@ impl Retention<'_> {
                 };
             }
         };
+
         let mut policies = templates::policies(&self.policy.namespace, self.snapshot).into_iter();
         let successor = policies.find(|other| template.is_none() && templates::is_selected_by(other, &original));
         let successor = successor.map(|other| other.key);
@@ -188,7 +194,7 @@ impl Retention<'_> {
                 ..
             } => {
                 // If the former labels still match, the object has changed and the selector is right.
-                let key = Key::new("", "", text(&item.manifest["metadata"]["name"]));
+                let key = Key::new("", "", metadata(&item.manifest).name());
                 let matched =
                     is_selected || templates::is_selected_by(policy, &Object::new(key, 0, item.manifest.clone()));
                 (has_empty_selector && !matched).then_some("a selector of the policy matches nothing")
@@ -210,12 +216,13 @@ impl Retention<'_> {
             "StatefulSet" | "DaemonSet" => "controllerrevisions.apps",
             _ => return false,
         };
-        let selector = &manifest["spec"]["selector"];
-        let query = Query::in_namespace(resource, &self.policy.namespace).matching_labels(&selector["matchLabels"]);
+        let selector = Deployment::new(manifest).spec().selector();
+        let query =
+            Query::in_namespace(resource, &self.policy.namespace).matching_labels(selector.match_labels().json());
         let history = self.snapshot.list(&query.only(&["metadata"]));
         history
             .iter()
-            .any(|one| one.owners().is_empty() && one.matches(selector))
+            .any(|one| one.owners().is_empty() && one.matches(selector.json()))
     }
 
     /// Retains the objects that pods in a member may use, and returns the ids of all that this Work's pods may.
@@ -233,6 +240,7 @@ impl Retention<'_> {
             in_use.extend(items(&spec["objects"]["inUse"]).iter().map(|id| text(id).to_owned()));
             in_use.extend(items(&spec["manifests"]).iter().flat_map(dependencies::ids));
         }
+
         let exists = |item: &Item| {
             self.formers
                 .get(&item.id)

@@ -1,7 +1,10 @@
 //! The progress of one object in one member, from its manifest and the worker's report.
 use crate::problem::Problem;
-use federation_model::{pod_template, text};
-use sampan_sdk::pod_model::conditions;
+use federation_model::{metadata, pod_template, replicas, text};
+use sampan_sdk::{
+    pod_model::conditions,
+    views::{Condition, DaemonSetStatus, Deployment, DeploymentStatus, Field, JobStatus, StatefulSet},
+};
 use serde_json::Value;
 
 pub const DEADLINE_EXCEEDED: &str = "ProgressDeadlineExceeded";
@@ -28,27 +31,37 @@ pub struct Pods {
 }
 
 impl Rollout<'_> {
-    pub fn count(&self, name: &str) -> u64 {
-        self.report["status"][name].as_u64().unwrap_or(0)
+    /// Returns a count of the object's status in the member.
+    pub fn count<Status, T>(&self, field: Field<Status, T>) -> u64 {
+        self.report["status"][field].as_u64().unwrap_or(0)
     }
 
+    /// Returns the pods of a workload. A StatefulSet has these counts in the same fields as a Deployment.
     pub fn pods(&self) -> Pods {
-        let waits = self.manifest["spec"]["minReadySeconds"].as_u64().unwrap_or(0) > 0;
+        let waits = Deployment::new(self.manifest).spec().min_ready_seconds() > 0;
         match (text(&self.manifest["apiVersion"]), text(&self.manifest["kind"])) {
-            ("apps/v1", "Deployment" | "StatefulSet") => Pods {
-                wanted: self.manifest["spec"]["replicas"].as_u64().unwrap_or(1),
-                ready: self.count("readyReplicas"),
-                available: self.count(if waits { "availableReplicas" } else { "readyReplicas" }),
-                old: self.count("replicas").saturating_sub(self.count("updatedReplicas")),
-            },
-            ("apps/v1", "DaemonSet") => Pods {
-                wanted: self.count("desiredNumberScheduled"),
-                ready: self.count("numberReady"),
-                available: self.count(if waits { "numberAvailable" } else { "numberReady" }),
-                old: self
-                    .count("currentNumberScheduled")
-                    .saturating_sub(self.count("updatedNumberScheduled")),
-            },
+            ("apps/v1", "Deployment" | "StatefulSet") => {
+                let ready = self.count(DeploymentStatus::READY_REPLICAS);
+                let available = self.count(DeploymentStatus::AVAILABLE_REPLICAS);
+                let updated = self.count(DeploymentStatus::UPDATED_REPLICAS);
+                Pods {
+                    wanted: replicas(self.manifest).unwrap_or(1),
+                    ready,
+                    available: if waits { available } else { ready },
+                    old: self.count(DeploymentStatus::REPLICAS).saturating_sub(updated),
+                }
+            }
+            ("apps/v1", "DaemonSet") => {
+                let ready = self.count(DaemonSetStatus::NUMBER_READY);
+                let available = self.count(DaemonSetStatus::NUMBER_AVAILABLE);
+                let scheduled = self.count(DaemonSetStatus::CURRENT_NUMBER_SCHEDULED);
+                Pods {
+                    wanted: self.count(DaemonSetStatus::DESIRED_NUMBER_SCHEDULED),
+                    ready,
+                    available: if waits { available } else { ready },
+                    old: scheduled.saturating_sub(self.count(DaemonSetStatus::UPDATED_NUMBER_SCHEDULED)),
+                }
+            }
             _ => Pods::default(),
         }
     }
@@ -76,59 +89,62 @@ impl Rollout<'_> {
     /// Returns whether pods may run, or be started, from another template than that of `next`. A StatefulSet can start a missing
     /// pod from its former template, and a running Job of a CronJob may have any.
     pub fn may_have_old_pods(&self, next: &Value) -> bool {
-        let counts = [self.pods().old, self.count("terminatingReplicas"), self.count("active")];
+        let counts = [
+            self.pods().old,
+            self.count(DeploymentStatus::TERMINATING_REPLICAS),
+            self.count(JobStatus::ACTIVE),
+        ];
         pod_template(self.manifest) != pod_template(next) || !self.is_ready() || counts != [0; 3]
     }
 
     /// Returns the cause for which the member cannot create pods.
     pub fn replica_failure(&self) -> Option<Problem> {
-        self.cause("ReplicaFailure", |condition| condition["status"] == "True")
+        self.cause("ReplicaFailure", |condition| condition.status() == "True")
     }
 
     pub fn missed_deadline(&self) -> Option<Problem> {
-        self.cause("Progressing", |condition| condition["reason"] == DEADLINE_EXCEEDED)
+        self.cause("Progressing", |condition| condition.reason() == DEADLINE_EXCEEDED)
     }
 
     /// Returns `None` if all pods are available, and updated except for those of a partition.
     pub fn why_incomplete(&self) -> Option<Problem> {
-        let (
-            Pods {
-                wanted,
-                ready,
-                available,
-                old,
-            },
-            spec,
-        ) = (self.pods(), &self.manifest["spec"]);
-        let partition = spec["updateStrategy"]["rollingUpdate"]["partition"]
-            .as_u64()
-            .unwrap_or(0);
+        let Pods {
+            wanted,
+            ready,
+            available,
+            old,
+        } = self.pods();
+        let is_paused = Deployment::new(self.manifest).spec().paused();
+        let strategy = StatefulSet::new(self.manifest).spec().update_strategy();
+        let partition = u64::try_from(strategy.rolling_update().partition()).unwrap_or(0);
         let message = if !self.is_current {
             "the member has not acted on the last change yet".to_owned()
         } else if ready < wanted {
             format!("{ready} of {wanted} pods are ready")
         } else if available < wanted {
             format!("{available} of {wanted} pods have been ready for minReadySeconds")
-        } else if old > 0 && spec["paused"] == true {
+        } else if old > 0 && is_paused {
             format!("{old} pods are not updated, because it is paused")
-        } else if old > 0 && spec["updateStrategy"]["type"] == "OnDelete" {
+        } else if old > 0 && strategy.type_() == "OnDelete" {
             format!("{old} pods are not updated until they are deleted, because its strategy is OnDelete")
         } else if old > partition {
             format!("{old} pods are not updated yet")
         } else {
             return self.missed_deadline();
         };
+
         let cause = self.replica_failure().or_else(|| self.missed_deadline());
         cause.or_else(|| Some(self.problem("NotReady", &message)))
     }
 
-    fn cause(&self, kind: &str, holds: fn(&Value) -> bool) -> Option<Problem> {
-        let condition = conditions::find(self.report, kind).filter(|one| self.is_current && holds(one))?;
-        Some(self.problem(text(&condition["reason"]), text(&condition["message"])))
+    fn cause(&self, kind: &str, holds: fn(Condition<'_>) -> bool) -> Option<Problem> {
+        let condition = Condition::new(conditions::find(self.report, kind)?);
+        (self.is_current && holds(condition)).then(|| self.problem(condition.reason(), condition.message()))
     }
 
     fn problem(&self, reason: &str, message: &str) -> Problem {
-        let (kind, name) = (text(&self.manifest["kind"]), text(&self.manifest["metadata"]["name"]));
+        let kind = text(&self.manifest["kind"]);
+        let name = metadata(self.manifest).name();
         Problem::new(reason, &format!("{}: {kind} {name}: {message}", self.member))
     }
 }

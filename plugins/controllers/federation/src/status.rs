@@ -8,11 +8,12 @@ use crate::{
     templates::Template,
     work_writes, workload_status, works,
 };
-use federation_model::{is_listed, is_workload, items, object_id, text};
+use federation_model::{is_listed, is_workload, items, object_id};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Snapshot},
     pod_model::conditions,
     time,
+    views::{Condition, Deployment},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -27,35 +28,31 @@ pub fn report(
     now_ms: u64,
     plan: &mut Plan,
 ) {
-    let (observed, placed) = (observed_objects(templates), division::placed(templates));
+    let observed = observed_objects(templates);
+    let placed = division::placed(templates);
     // The change of the Works causes the next call.
     if work_writes::are_written(plan) {
         plan.patch_status(policy, while_writing(policy, &observed, placed, now_ms));
         return;
     }
+
     let scaled = || templates.iter().filter(|template| template.replicas().is_some());
-    let sum = |part: &Value, pointer: &str| -> u64 {
-        let numbers = scaled().filter_map(|template| works::find(part, &template.id).pointer(pointer)?.as_u64());
-        numbers.sum()
+    let sum = |part: &Value, count: fn(&Value) -> Option<u64>| -> u64 {
+        scaled()
+            .filter_map(|template| count(works::find(part, &template.id)))
+            .sum()
     };
-    let replicas = |member: &Member| sum(member.spec(), "/spec/replicas");
-    let ready = |member: &Member| sum(member.status(), "/status/readyReplicas");
+    let replicas = |member: &Member| sum(member.spec(), federation_model::replicas);
+    let ready = |member: &Member| sum(member.status(), ready_replicas);
     let wanted: u64 = if division::divides(policy) {
         scaled().filter_map(Template::replicas).sum()
     } else {
         members.iter().map(replicas).sum()
     };
     let all_ready: u64 = members.iter().map(ready).sum();
+
     let not_applied: Vec<Problem> = members.iter().filter_map(why_not_applied).collect();
-    let mut not_ready = problems.to_vec();
-    let counted = || members.iter().filter(|member| member.counts());
-    not_ready.extend(counted().filter_map(why_not_ready));
-    if counted().next().is_none() {
-        not_ready.push(Problem::new("NotReady", "no selected member is ready"));
-    } else if all_ready < wanted {
-        let message = format!("{all_ready} of {wanted} replicas are ready");
-        not_ready.insert(problems.len(), Problem::new("NotReady", &message));
-    }
+    let not_ready = not_ready(problems, members, all_ready, wanted);
     // The rest of the policy does its job, as after a member has left. So such a name leaves it ready.
     let not_scheduled = [
         problems,
@@ -63,7 +60,7 @@ pub fn report(
         &members::not_joined(policy, snapshot),
     ]
     .concat();
-    let mut all = items(&policy.status()["conditions"]).to_vec();
+    let mut all = conditions::all(policy.status()).to_vec();
     for (kind, problems) in [
         ("Scheduled", &not_scheduled),
         ("Applied", &not_applied),
@@ -71,8 +68,10 @@ pub fn report(
     ] {
         conditions::set(&mut all, condition(kind, problems, policy, now_ms));
     }
+
     let entry = |member: &Member| {
-        let (name, state) = (member.cluster.name(), format!("{:?}", member.state));
+        let name = member.cluster.name();
+        let state = format!("{:?}", member.state);
         json!({"name": name, "state": state, "replicas": replicas(member), "readyReplicas": ready(member)})
     };
     let clusters: Vec<Value> = members.iter().map(entry).collect();
@@ -81,7 +80,26 @@ pub fn report(
         "clusters": clusters, "conditions": all, "observedObjects": observed, "placedReplicas": placed,
     });
     plan.patch_status(policy, status);
+
     report_workloads(policy, templates, members, snapshot, now_ms, plan);
+}
+
+fn ready_replicas(report: &Value) -> Option<u64> {
+    Deployment::new(report).status().ready_replicas().try_into().ok()
+}
+
+/// Returns why a policy is not ready: the `problems` of its placement, and then those of its members.
+fn not_ready(problems: &[Problem], members: &[Member], ready: u64, wanted: u64) -> Vec<Problem> {
+    let counted = || members.iter().filter(|member| member.counts());
+    let mut all = problems.to_vec();
+    if counted().next().is_none() {
+        all.push(Problem::new("NotReady", "no selected member is ready"));
+    } else if ready < wanted {
+        let message = format!("{ready} of {wanted} replicas are ready");
+        all.push(Problem::new("NotReady", &message));
+    }
+    all.extend(counted().filter_map(why_not_ready));
+    all
 }
 
 /// Returns the part of the status that must change in the same plan as the Works.
@@ -141,11 +159,14 @@ fn retaining(policy: &Object, id: &str, own: &[Member], snapshot: &dyn Snapshot)
 
 fn condition(kind: &str, problems: &[Problem], policy: &Object, now_ms: u64) -> Value {
     let cause = problems.iter().min_by_key(|problem| problem.is_vague());
-    json!({
-        "type": kind, "status": if problems.is_empty() { "True" } else { "False" },
-        "reason": cause.map_or(kind, |problem| &problem.reason), "message": messages(problems),
-        "observedGeneration": policy.generation(), "lastTransitionTime": time::format(now_ms),
-    })
+    Condition::builder()
+        .type_(kind)
+        .status(if problems.is_empty() { "True" } else { "False" })
+        .reason(cause.map_or(kind, |problem| &problem.reason))
+        .message(messages(problems))
+        .observed_generation(policy.generation())
+        .last_transition_time(time::format(now_ms))
+        .build()
 }
 
 fn why_not_applied(member: &Member) -> Option<Problem> {
@@ -158,14 +179,14 @@ fn why_not_applied(member: &Member) -> Option<Problem> {
     } else {
         member.cluster.condition("Ready")
     };
-    let Some(condition) = condition else {
+    let Some(condition) = condition.map(Condition::new) else {
         return Some(Problem::new(
             "Pending",
             &format!("{name}: its worker has not reported yet"),
         ));
     };
-    let message = format!("{name}: {}", text(&condition["message"]));
-    (condition["status"] != "True").then(|| Problem::new(text(&condition["reason"]), &message))
+    let message = format!("{name}: {}", condition.message());
+    (condition.status() != "True").then(|| Problem::new(condition.reason(), &message))
 }
 
 fn why_not_ready(member: &Member) -> Option<Problem> {

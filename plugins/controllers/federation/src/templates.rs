@@ -6,11 +6,15 @@ use crate::{
     problem::Problem,
     works::Role,
 };
-use federation_model::{RESOURCES, TEMPLATE, is_workload, items, object_id, resource_of, text};
+use federation_model::{RESOURCES, TEMPLATE, is_workload, items, metadata, object_id, replicas, resource_of, text};
 use network_annotations::hosts::HELD_SINCE;
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     pod_model::well_known,
+    views::{
+        Container, CronJob, CronJobSpec, EnvVar, Job, JobSpec, LabelSelector, ObjectMeta, PodSpec, PodTemplateSpec,
+        Service, ServicePort, ServiceSpec,
+    },
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -40,7 +44,7 @@ impl Template {
     /// Returns the replicas of a Deployment or StatefulSet.
     pub fn replicas(&self) -> Option<u64> {
         let is_scaled = matches!(&*self.object.key.resource, "deployments.apps" | "statefulsets.apps");
-        is_scaled.then(|| self.object.spec()["replicas"].as_u64().unwrap_or(1))
+        is_scaled.then(|| replicas(&self.object.json).unwrap_or(1))
     }
 }
 
@@ -56,13 +60,16 @@ pub fn select(policy: &Policy, snapshot: &dyn Snapshot, problems: &mut Vec<Probl
         {
             plan.requeue_after(&policy.key, POLL_MS);
         }
+
         let mut objects = match (&resource, selector["name"].as_str()) {
             (None, _) => Vec::new(),
             (Some(resource), Some(name)) => Vec::from_iter(snapshot.get(&Key::new(resource, namespace, name))),
             (Some(resource), None) => snapshot.list(&Query::in_namespace(resource, namespace)),
         };
         objects.retain(|object| selects(selector, object));
-        let (version, kind) = (text(&selector["apiVersion"]), text(&selector["kind"]));
+
+        let version = text(&selector["apiVersion"]);
+        let kind = text(&selector["kind"]);
         if resource.is_none() {
             let message = format!("the hub has no namespaced kind {kind} in {version}");
             problems.push(Problem::new("KindMissing", &message));
@@ -74,6 +81,7 @@ pub fn select(policy: &Policy, snapshot: &dyn Snapshot, problems: &mut Vec<Probl
         }
         found.extend(objects.into_iter().map(|object| (object.key.clone(), object)));
     }
+
     leave_to_older_policies(policy, &mut found, snapshot, problems);
     let selected = found.into_values().filter(is_portable);
     let mut all: Vec<(Object, Role)> = selected.map(|object| (object, Role::Selected)).collect();
@@ -84,6 +92,7 @@ pub fn select(policy: &Policy, snapshot: &dyn Snapshot, problems: &mut Vec<Probl
             .collect();
         all.extend(needed);
     }
+
     all.sort_by_cached_key(|(object, role)| (object.key.clone(), *role));
     all.dedup_by(|(one, _), (other, _)| one.key == other.key);
     all.into_iter()
@@ -93,8 +102,9 @@ pub fn select(policy: &Policy, snapshot: &dyn Snapshot, problems: &mut Vec<Probl
 
 /// Returns the hub's object for a manifest.
 pub fn original(manifest: &Value, snapshot: &dyn Snapshot) -> Option<Object> {
-    let [namespace, name] = ["namespace", "name"].map(|field| text(&manifest["metadata"][field]));
-    snapshot.get(&Key::new(&resource(manifest, snapshot)?, namespace, name))
+    let resource = resource(manifest, snapshot)?;
+    let metadata = metadata(manifest);
+    snapshot.get(&Key::new(&resource, metadata.namespace(), metadata.name()))
 }
 
 /// Returns the metadata and the selectors of the policies of a namespace that are not being deleted, oldest first.
@@ -127,8 +137,8 @@ pub fn selects(selector: &Value, object: &Object) -> bool {
 
 /// As [`Object::matches`], but a missing or empty selector matches everything.
 pub fn has_labels(object: &Object, selector: &Value) -> bool {
-    let labels = selector["matchLabels"].as_object();
-    let is_empty = labels.is_none_or(|labels| labels.is_empty()) && items(&selector["matchExpressions"]).is_empty();
+    let parts = LabelSelector::new(selector);
+    let is_empty = parts.match_labels().is_empty() && parts.match_expressions().is_empty();
     is_empty || object.matches(selector)
 }
 
@@ -157,7 +167,8 @@ fn leave_to_older_policies(
         let Some(other) = older.find(|other| is_workload(&object.json) && is_selected_by(other, object)) else {
             return true;
         };
-        let (kind, name) = (text(&object.json["kind"]), object.name());
+        let kind = text(&object.json["kind"]);
+        let name = object.name();
         let message = format!("{kind} {name} belongs to the policy {}", other.name());
         problems.push(Problem::new("PolicyConflict", &message));
         false
@@ -166,28 +177,38 @@ fn leave_to_older_policies(
 
 /// Removes the variables of containers that a later one of the same name hides, since server-side apply refuses such lists.
 pub fn remove_hidden_variables(manifest: &mut Value) {
-    let spec = if manifest["kind"] == "CronJob" {
-        "/spec/jobTemplate/spec"
-    } else {
-        "/spec"
-    };
-    for list in ["containers", "initContainers"] {
-        let containers = manifest
-            .pointer_mut(&format!("{spec}/template/spec/{list}"))
-            .and_then(Value::as_array_mut);
-        for env in containers
+    let Some(pod) = pod_spec_mut(manifest) else { return };
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        let containers = pod
+            .get_mut(list.name)
+            .and_then(Value::as_array_mut)
             .into_iter()
-            .flatten()
-            .filter_map(|one| one.get_mut("env")?.as_array_mut())
-        {
-            for at in (0..env.len()).rev() {
-                let (name, later) = (text(&env[at]["name"]), &env[at + 1..]);
-                let uses_it = |other: &Value| text(&other["value"]).contains(&format!("$({name})"));
-                let next = later.iter().position(|other| other["name"] == name);
-                if next.is_some_and(|next| !later[..=next].iter().any(uses_it)) {
-                    env.remove(at);
-                }
-            }
+            .flatten();
+        let lists = containers.filter_map(|one| one.get_mut(Container::ENV.name)?.as_array_mut());
+        lists.for_each(remove_hidden);
+    }
+}
+
+fn pod_spec_mut(manifest: &mut Value) -> Option<&mut Value> {
+    let workload = if manifest["kind"] == "CronJob" {
+        manifest
+            .get_mut(CronJob::SPEC.name)?
+            .get_mut(CronJobSpec::JOB_TEMPLATE.name)?
+    } else {
+        manifest
+    };
+    let template = workload.get_mut(Job::SPEC.name)?.get_mut(JobSpec::TEMPLATE.name)?;
+    template.get_mut(PodTemplateSpec::SPEC.name)
+}
+
+fn remove_hidden(env: &mut Vec<Value>) {
+    for at in (0..env.len()).rev() {
+        let name = EnvVar::new(&env[at]).name();
+        let later = &env[at + 1..];
+        let uses_it = |other: &Value| EnvVar::new(other).value().contains(&format!("$({name})"));
+        let next = later.iter().position(|other| EnvVar::new(other).name() == name);
+        if next.is_some_and(|next| !later[..=next].iter().any(uses_it)) {
+            env.remove(at);
         }
     }
 }
@@ -198,9 +219,13 @@ fn manifest(object: &Object) -> Value {
             fields.retain(|name, _| !names.contains(&name.as_str()));
         }
     };
+
     let mut manifest = object.json.clone();
     remove(Some(&mut manifest), &["status"]);
-    let mut annotations = object.json["metadata"]["annotations"]
+    let mut annotations = object
+        .metadata()
+        .annotations()
+        .json()
         .as_object()
         .cloned()
         .unwrap_or_default();
@@ -208,19 +233,25 @@ fn manifest(object: &Object) -> Value {
     manifest["metadata"] = json!({
         "name": object.name(), "namespace": object.key.namespace, "labels": object.labels(), "annotations": annotations,
     });
-    remove(manifest.pointer_mut("/metadata/labels"), &[TEMPLATE]);
-    if object.key.resource == "services" {
+    remove(manifest["metadata"].get_mut(ObjectMeta::LABELS.name), &[TEMPLATE]);
+
+    if object.key.resource == "services"
+        && let Some(spec) = manifest.get_mut(Service::SPEC.name)
+    {
         // Each member assigns addresses and ports itself.
-        let assigned = ["clusterIPs", "ipFamilies", "healthCheckNodePort"];
-        remove(manifest.get_mut("spec"), &assigned);
-        if object.spec()["clusterIP"] != "None" {
-            remove(manifest.get_mut("spec"), &["clusterIP"]);
+        let assigned = [
+            ServiceSpec::CLUSTER_IPS.name,
+            ServiceSpec::IP_FAMILIES.name,
+            ServiceSpec::HEALTH_CHECK_NODE_PORT.name,
+        ];
+        remove(Some(spec), &assigned);
+        if ServiceSpec::new(spec).cluster_ip() != "None" {
+            remove(Some(spec), &[ServiceSpec::CLUSTER_IP.name]);
         }
-        let ports = manifest.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
-        ports
-            .into_iter()
-            .flatten()
-            .for_each(|port| remove(Some(port), &["nodePort"]));
+        let ports = spec.get_mut(ServiceSpec::PORTS.name).and_then(Value::as_array_mut);
+        for port in ports.into_iter().flatten() {
+            remove(Some(port), &[ServicePort::NODE_PORT.name]);
+        }
     }
     manifest
 }

@@ -52,7 +52,7 @@ pub fn parse_name(name: &str) -> Option<(&str, Key)> {
 
 /// Returns an object among those of a Work's spec or status; null if it is missing.
 pub fn find<'a>(part: &'a Value, id: &str) -> &'a Value {
-    let has_name = |one: &Value| one["metadata"]["name"].as_str().is_some_and(|name| id.ends_with(name));
+    let has_name = |one: &Value| id.ends_with(federation_model::metadata(one).name());
     let mut manifests = items(&part["manifests"]).iter();
     manifests
         .find(|one| has_name(one) && object_id(one) == id)
