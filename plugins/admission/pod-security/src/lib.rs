@@ -8,6 +8,10 @@ mod standards;
 use sampan_sdk::{
     Value,
     admission::{Admission, Description, Operation, Request, Rule, Verdict, description, writes},
+    views::{
+        Container, CronJob, DaemonSet, Deployment, Job, Namespace, Pod, PodSpec, PodTemplate, PodTemplateSpec,
+        ReplicaSet, ReplicationController, StatefulSet,
+    },
 };
 use standards::{LATEST, Level, Standard};
 
@@ -18,24 +22,31 @@ const AUDIT: &str = "audit-violations: ";
 
 /// The fields of a spec that Kubernetes lets change before a pod is bound. No level has a rule about them.
 const SCHEDULING_FIELDS: [&str; 5] = [
-    "activeDeadlineSeconds",
-    "affinity",
-    "nodeSelector",
-    "schedulingGates",
-    "tolerations",
+    PodSpec::ACTIVE_DEADLINE_SECONDS.name,
+    PodSpec::AFFINITY.name,
+    PodSpec::NODE_SELECTOR.name,
+    PodSpec::SCHEDULING_GATES.name,
+    PodSpec::TOLERATIONS.name,
 ];
 
-/// Resources with a pod or a template, and the pointer to it.
-const TEMPLATES: [(&str, &str); 9] = [
-    ("pods", ""),
-    ("podtemplates", "/template"),
-    ("replicationcontrollers", "/spec/template"),
-    ("replicasets.apps", "/spec/template"),
-    ("deployments.apps", "/spec/template"),
-    ("statefulsets.apps", "/spec/template"),
-    ("daemonsets.apps", "/spec/template"),
-    ("jobs.batch", "/spec/template"),
-    ("cronjobs.batch", "/spec/jobTemplate/spec/template"),
+/// Returns the pod or the template of an object.
+type TemplateOf = fn(&Value) -> PodTemplateSpec<'_>;
+
+/// Resources with a pod or a template.
+const TEMPLATES: [(&str, TemplateOf); 9] = [
+    ("pods", |pod| PodTemplateSpec::new(pod)),
+    ("podtemplates", |json| PodTemplate::new(json).template()),
+    ("replicationcontrollers", |json| {
+        ReplicationController::new(json).spec().template()
+    }),
+    ("replicasets.apps", |json| ReplicaSet::new(json).spec().template()),
+    ("deployments.apps", |json| Deployment::new(json).spec().template()),
+    ("statefulsets.apps", |json| StatefulSet::new(json).spec().template()),
+    ("daemonsets.apps", |json| DaemonSet::new(json).spec().template()),
+    ("jobs.batch", |json| Job::new(json).spec().template()),
+    ("cronjobs.batch", |json| {
+        CronJob::new(json).spec().job_template().spec().template()
+    }),
 ];
 
 #[derive(Default)]
@@ -61,7 +72,7 @@ impl Admission for PodSecurity {
 
     fn validate(&self, request: &Request) -> Verdict {
         match TEMPLATES.iter().find(|(resource, _)| *resource == request.resource) {
-            Some((_, pointer)) => review(request, pointer),
+            Some((_, template_of)) => review(request, *template_of),
             None if request.subresource == "pods" => review_existing_pod(request),
             None => Verdict::allow(),
         }
@@ -82,29 +93,32 @@ fn standard_of<'a>(label: impl Fn(&str) -> Option<&'a str>, mode: &str) -> Optio
     })
 }
 
-fn review(request: &Request, pointer: &str) -> Verdict {
+fn review(request: &Request, template_of: TemplateOf) -> Verdict {
     let label = |key: &str| request.namespace_labels.get(key).map(String::as_str);
     let [enforced, warned, audited] = ["enforce", "warn", "audit"].map(|mode| standard_of(label, mode));
-    let (is_pod, mut verdict) = (pointer.is_empty(), Verdict::allow());
+    let mut verdict = Verdict::allow();
     if enforced.or(warned).or(audited).is_none() {
         return verdict;
     }
+
+    let is_pod = request.resource == "pods";
     // JSON that cannot be parsed is null, which breaks no rule.
     if is_pod && enforced.is_some() && request.object.is_null() {
         return Verdict::deny("PodSecurity cannot read the pod");
     }
+    let pod = template_of(&request.object);
     if is_pod
         && request.operation == Operation::Update
-        && runs_the_same(&request.old_object["spec"], &request.object["spec"])
+        && runs_the_same(Pod::new(&request.old_object).spec(), pod.spec())
     {
         return verdict;
     }
-    let pod = request.object.pointer(pointer).unwrap_or(&Value::Null);
     let violation = |standard: Option<Standard>| {
         let (standard, found) = standard.map(|standard| (standard, standard.violations(pod)))?;
         let found: Vec<String> = found.iter().map(ToString::to_string).collect();
         (!found.is_empty()).then(|| format!("PodSecurity \"{standard}\": {}", found.join(", ")))
     };
+
     verdict
         .warnings
         .extend(violation(audited).map(|violation| format!("{AUDIT}would violate {violation}")));
@@ -125,12 +139,14 @@ fn review(request: &Request, pointer: &str) -> Verdict {
 
 /// Returns whether an update of a pod, such as of its finalizers, needs no new check. Until a pod is bound, nearly all of its
 /// spec can change.
-fn runs_the_same(before: &Value, after: &Value) -> bool {
-    if !before["nodeName"].as_str().unwrap_or_default().is_empty() {
-        let images = |spec| standards::containers(spec).map(|container| &container["image"]);
+fn runs_the_same(before: PodSpec<'_>, after: PodSpec<'_>) -> bool {
+    if !before.node_name().is_empty() {
+        let images = |spec| standards::containers(spec).map(|container| &container.json()[Container::IMAGE]);
         return images(before).eq(images(after));
     }
-    let [mut before, mut after] = [before.clone(), after.clone()];
+
+    let mut before = before.json().clone();
+    let mut after = after.json().clone();
     for spec in [&mut before, &mut after].into_iter().filter_map(Value::as_object_mut) {
         spec.retain(|field, _| !SCHEDULING_FIELDS.contains(&field.as_str()));
     }
@@ -139,19 +155,22 @@ fn runs_the_same(before: &Value, after: &Value) -> bool {
 
 /// Warns of a pod that breaks the new level of its namespace. The old object is the namespace before the update.
 fn review_existing_pod(request: &Request) -> Verdict {
-    let before = standard_of(|key| request.old_object["metadata"]["labels"][key].as_str(), "enforce");
+    let labels = Namespace::new(&request.old_object).metadata().labels();
+    let before = standard_of(|key| labels.get(key), "enforce");
     let standard = standard_of(|key| request.namespace_labels.get(key).map(String::as_str), "enforce");
     let Some(standard) = standard.filter(|standard| before != Some(*standard)) else {
         return Verdict::allow();
     };
+
     let reasons: Vec<&str> = standard
-        .violations(&request.object)
+        .violations(PodTemplateSpec::new(&request.object))
         .iter()
         .map(|violation| violation.reason)
         .collect();
     if reasons.is_empty() {
         return Verdict::allow();
     }
+
     let namespace = &request.namespace;
     Verdict {
         denial: None,

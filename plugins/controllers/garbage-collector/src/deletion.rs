@@ -48,13 +48,14 @@ fn foreground(object: &Object, snapshot: &dyn Snapshot) -> Plan {
         release(&mut plan, object, FOREGROUND);
         return plan;
     }
+
     for dependent in dependents
         .iter()
         .filter(|dependent| !dependent.is_deleting())
         .take(MAX_BATCH)
     {
         let owners = states(dependent, snapshot);
-        let mut others = owners.iter().filter(|(owner, _)| owner["uid"] != object.uid());
+        let mut others = owners.iter().filter(|(owner, _)| owner.uid() != object.uid());
         if others.any(|(_, state)| state.keeps()) {
             unlink(&mut plan, dependent, &[object.uid()]);
         } else {
@@ -67,10 +68,8 @@ fn foreground(object: &Object, snapshot: &dyn Snapshot) -> Plan {
 
 /// Returns whether a dependent blocks the deletion of its owner.
 fn blocks(dependent: &Object, owner: &Object) -> bool {
-    dependent
-        .owners()
-        .iter()
-        .any(|o| o["uid"] == owner.uid() && o["blockOwnerDeletion"] == true)
+    let mut references = dependent.metadata().owner_references().iter();
+    references.any(|reference| reference.uid() == owner.uid() && reference.block_owner_deletion() == Some(true))
 }
 
 /// Removes a finalizer.

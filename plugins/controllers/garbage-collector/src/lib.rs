@@ -17,6 +17,7 @@ use sampan_sdk::{
     Value,
     controller::{Controller, Description, Key, Object, Operation, Plan, Query, Snapshot, Watch, Write, description},
     serde_json::json,
+    views::{ObjectMeta, OwnerReference},
 };
 
 /// Keeps a namespace until it is empty.
@@ -127,10 +128,11 @@ fn delete(plan: &mut Plan, object: &Object, foreground: bool, snapshot: &dyn Sna
         let mut metadata = json!({ "finalizers": finalizers });
         if dependents.iter().any(owners::waits_for_dependents) {
             // Objects that own each other would wait for each other forever.
-            metadata["ownerReferences"] = object.owners().iter().map(without_blocking).collect();
+            metadata[ObjectMeta::OWNER_REFERENCES] = object.owners().iter().map(without_blocking).collect();
         }
         plan.patch(object, json!({ "metadata": metadata }));
     }
+
     plan.writes.push(Write {
         key: object.key.clone(),
         operation: Operation::Delete,
@@ -141,7 +143,7 @@ fn delete(plan: &mut Plan, object: &Object, foreground: bool, snapshot: &dyn Sna
 /// Returns an owner reference that does not block the deletion of the owner.
 fn without_blocking(owner: &Value) -> Value {
     let mut owner = owner.clone();
-    owner["blockOwnerDeletion"] = json!(false);
+    owner[OwnerReference::BLOCK_OWNER_DELETION] = json!(false);
     owner
 }
 

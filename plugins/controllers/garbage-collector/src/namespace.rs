@@ -6,20 +6,24 @@ use sampan_sdk::{
     pod_model::conditions,
     serde_json::json,
     time,
+    views::{NamespaceCondition, NamespaceConditionBuilder, NamespaceSpec, NamespaceStatus},
 };
 use std::collections::BTreeMap;
 
 /// Performs the next step before a namespace may be removed.
 pub fn reconcile(namespace: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Plan {
     let mut left = contents(&namespace.key, snapshot);
-    let status = json!({"phase": "Terminating", "conditions": conditions(namespace, &left, now_ms)});
+    let status = NamespaceStatus::builder()
+        .phase("Terminating")
+        .conditions(conditions(namespace, &left, now_ms));
     // Pods go first, so that none runs without its NetworkPolicies.
     let is_pod = |object: &Object| object.key.resource == "pods";
     if left.iter().any(is_pod) {
         left.retain(is_pod);
     }
     let mut plan = delete_all(&namespace.key, &left, snapshot);
-    let finalizers = namespace.spec()["finalizers"].as_array().into_iter().flatten();
+
+    let finalizers = NamespaceSpec::new(namespace.spec()).finalizers().as_slice().iter();
     let others: Vec<&Value> = finalizers.filter(|name| **name != NAMESPACE_FINALIZER).collect();
     if left.is_empty() && others.is_empty() {
         let mut kept = namespace.finalizers();
@@ -32,12 +36,13 @@ pub fn reconcile(namespace: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Pl
     } else if left.is_empty() {
         plan.patch(namespace, json!({"spec": {"finalizers": others}}));
     }
-    plan.patch_status(namespace, status);
+
+    plan.patch_status(namespace, status.build());
     plan
 }
 
 /// Returns the namespace's conditions, with those of its deletion renewed.
-fn conditions(namespace: &Object, left: &[Object], now_ms: u64) -> Vec<Value> {
+fn conditions(namespace: &Object, left: &[Object], now_ms: u64) -> Vec<NamespaceConditionBuilder> {
     let resources = counted(left.iter().map(|object| &*object.key.resource), "has");
     let finalizers = counted(left.iter().flat_map(Object::finalizers), "in");
     let content = match resources {
@@ -60,6 +65,7 @@ fn conditions(namespace: &Object, left: &[Object], now_ms: u64) -> Vec<Value> {
             "No object waits for a finalizer".to_owned(),
         ),
     };
+
     let passed = |reason: &'static str| ("False", reason, "No step of the deletion has failed".to_owned());
     let own = [
         ("NamespaceDeletionDiscoveryFailure", passed("ResourcesDiscovered")),
@@ -71,13 +77,19 @@ fn conditions(namespace: &Object, left: &[Object], now_ms: u64) -> Vec<Value> {
         ("NamespaceContentRemaining", content),
         ("NamespaceFinalizersRemaining", waiting),
     ];
-    let (mut all, now) = (conditions::all(namespace.status()).to_vec(), time::format(now_ms));
+
+    let mut all = conditions::all(namespace.status()).to_vec();
+    let now = time::format(now_ms);
     for (kind, (status, reason, message)) in own {
-        let condition =
-            json!({"type": kind, "status": status, "reason": reason, "message": message, "lastTransitionTime": now});
-        conditions::set(&mut all, condition);
+        let condition = NamespaceCondition::builder()
+            .type_(kind)
+            .status(status)
+            .reason(reason)
+            .message(message)
+            .last_transition_time(&now);
+        conditions::set(&mut all, condition.build());
     }
-    all
+    Vec::from_iter(all.iter().map(|one| NamespaceCondition::new(one).to_builder()))
 }
 
 /// The most names in the message of a condition.

@@ -4,6 +4,7 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Snapshot},
     serde_json::json,
+    views::OwnerReference,
 };
 use std::collections::BTreeMap;
 
@@ -45,13 +46,14 @@ pub fn reconcile(object: &Object, snapshot: &dyn Snapshot) -> Plan {
         .iter()
         .find(|(_, state)| matches!(state, State::UnknownKind | State::Namespaced | State::Incomplete));
     if let Some((owner, state)) = unresolved {
-        warn(&mut plan, object, owner, *state);
+        warn(&mut plan, object, *owner, *state);
         return plan;
     }
+
     let gone: Vec<&str> = states
         .iter()
         .filter(|(_, state)| !state.keeps())
-        .filter_map(|(owner, _)| owner["uid"].as_str())
+        .map(|(owner, _)| owner.uid())
         .collect();
     if gone.is_empty() {
         return plan;
@@ -66,9 +68,10 @@ pub fn reconcile(object: &Object, snapshot: &dyn Snapshot) -> Plan {
 }
 
 /// Warns of an owner that cannot be looked up.
-fn warn(plan: &mut Plan, object: &Object, owner: &Value, state: State) {
-    let text = |field: &str| owner[field].as_str().unwrap_or_default();
-    let (version, kind, name) = (text("apiVersion"), text("kind"), text("name"));
+fn warn(plan: &mut Plan, object: &Object, owner: OwnerReference<'_>, state: State) {
+    let version = owner.api_version();
+    let kind = owner.kind();
+    let name = owner.name();
     let (reason, message) = if state == State::Namespaced {
         let message = format!("A cluster-scoped object cannot have the namespaced owner {kind} \"{name}\"");
         ("OwnerRefInvalidNamespace", message)
@@ -83,23 +86,23 @@ fn warn(plan: &mut Plan, object: &Object, owner: &Value, state: State) {
 }
 
 /// Returns an object's owner references with the state of each owner.
-pub fn states<'a>(object: &'a Object, snapshot: &dyn Snapshot) -> Vec<(&'a Value, State)> {
+pub fn states<'a>(object: &'a Object, snapshot: &dyn Snapshot) -> Vec<(OwnerReference<'a>, State)> {
     let mut documents: BTreeMap<&str, Option<Object>> = BTreeMap::new();
-    let state_of = |owner: &'a Value| {
-        let version = owner["apiVersion"].as_str().unwrap_or_default();
+    let state_of = |owner: OwnerReference<'a>| {
+        let version = owner.api_version();
         let document = documents
             .entry(version)
             .or_insert_with(|| snapshot.get(&Key::new(DISCOVERY, "", version)));
         let kind = document.as_ref().and_then(|document| kind_of(owner, document));
         (owner, state(owner, kind, object, snapshot))
     };
-    object.owners().iter().map(state_of).collect()
+    object.metadata().owner_references().iter().map(state_of).collect()
 }
 
 /// Returns the resource of an owner, and whether it is namespaced; `None` if the document does not have its kind.
-fn kind_of(owner: &Value, document: &Object) -> Option<(String, bool)> {
+fn kind_of(owner: OwnerReference<'_>, document: &Object) -> Option<(String, bool)> {
     let kinds = document.json["resources"].as_array()?;
-    let kind = kinds.iter().find(|kind| kind["kind"] == owner["kind"])?;
+    let kind = kinds.iter().find(|kind| kind["kind"] == owner.kind())?;
     let plural = kind["name"].as_str()?;
     let resource = match document.name().split_once('/') {
         Some((group, _)) => format!("{plural}.{group}"),
@@ -108,20 +111,26 @@ fn kind_of(owner: &Value, document: &Object) -> Option<(String, bool)> {
     Some((resource, kind["namespaced"] == true))
 }
 
-fn state(owner: &Value, kind: Option<(String, bool)>, dependent: &Object, snapshot: &dyn Snapshot) -> State {
-    let text = |field: &str| owner[field].as_str().unwrap_or_default();
+fn state(
+    owner: OwnerReference<'_>,
+    kind: Option<(String, bool)>,
+    dependent: &Object,
+    snapshot: &dyn Snapshot,
+) -> State {
     let Some((resource, namespaced)) = kind else {
         return State::UnknownKind;
     };
-    if text("name").is_empty() || text("uid").is_empty() {
+    if owner.name().is_empty() || owner.uid().is_empty() {
         return State::Incomplete;
     }
+
     let namespace = if namespaced { &*dependent.key.namespace } else { "" };
     if namespaced && namespace.is_empty() {
         return State::Namespaced;
     }
-    match snapshot.get(&Key::new(&resource, namespace, text("name"))) {
-        Some(found) if found.uid() != text("uid") => State::Gone,
+
+    match snapshot.get(&Key::new(&resource, namespace, owner.name())) {
+        Some(found) if found.uid() != owner.uid() => State::Gone,
         Some(found) if waits_for_dependents(&found) => State::Waiting,
         Some(_) => State::Living,
         None => State::Gone,
@@ -135,7 +144,7 @@ pub fn waits_for_dependents(object: &Object) -> bool {
 
 /// Removes owners from an object's references.
 pub fn unlink(plan: &mut Plan, object: &Object, uids: &[&str]) {
-    let kept = |owner: &&Value| !owner["uid"].as_str().is_some_and(|uid| uids.contains(&uid));
+    let kept = |owner: &&Value| !uids.contains(&OwnerReference::new(owner).uid());
     let owners: Vec<&Value> = object.owners().iter().filter(kept).collect();
     plan.patch(object, json!({"metadata": {"ownerReferences": owners}}));
 }

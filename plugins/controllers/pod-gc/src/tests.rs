@@ -1,6 +1,6 @@
 //! Tests of whole passes over pages as a server makes them.
 use super::*;
-use sampan_sdk::controller::FakeSnapshot;
+use sampan_sdk::{Value, controller::FakeSnapshot};
 
 const NOW_MS: u64 = 100_000;
 

@@ -49,7 +49,8 @@ impl Controller for RoleAggregation {
 /// their selectors and not their rules, so that roles which select each other keep no rule that is gone.
 fn aggregated(role: &Object, snapshot: &dyn Snapshot) -> Option<Vec<Rule>> {
     let mut open = role::selectors(role)?;
-    let (mut seen, mut rules) = (BTreeSet::from([role.name().to_owned()]), Vec::<Rule>::new());
+    let mut seen = BTreeSet::from([role.name().to_owned()]);
+    let mut rules = Vec::<Rule>::new();
     while let Some(selector) = open.pop() {
         let Some(requirements) = selector.requirements() else {
             continue;
@@ -67,6 +68,7 @@ fn aggregated(role: &Object, snapshot: &dyn Snapshot) -> Option<Vec<Rule>> {
             }
         }
     }
+
     let mut known = BTreeSet::new();
     rules.retain(|rule| known.insert(rule.clone()));
     Some(rules)

@@ -1,5 +1,8 @@
 //! Reads the rules and the selectors of a ClusterRole.
-use sampan_sdk::controller::{LabelRequirement, Object};
+use sampan_sdk::{
+    controller::{LabelRequirement, Object},
+    views::ClusterRole,
+};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
@@ -40,12 +43,13 @@ fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Strin
 
 /// Returns the rules of a role. Rules that cannot be read grant nothing, as in the server's authorization.
 pub fn rules(role: &Object) -> Vec<Rule> {
-    Vec::<Rule>::deserialize(&role.json["rules"]).unwrap_or_default()
+    Vec::<Rule>::deserialize(ClusterRole::new(&role.json).rules().json()).unwrap_or_default()
 }
 
 /// Returns the selectors of an aggregated role, or `None` for a plain role.
 pub fn selectors(role: &Object) -> Option<Vec<Selector>> {
-    Vec::<Selector>::deserialize(&role.json["aggregationRule"]["clusterRoleSelectors"]).ok()
+    let selectors = ClusterRole::new(&role.json).aggregation_rule().cluster_role_selectors();
+    Vec::<Selector>::deserialize(selectors.json()).ok()
 }
 
 impl Selector {
@@ -54,10 +58,8 @@ impl Selector {
         let labels = self.match_labels.into_iter().flatten();
         let mut all = Vec::from_iter(labels.map(|(key, value)| LabelRequirement::In((key, vec![value]))));
         for expression in self.match_expressions.into_iter().flatten() {
-            let (key, values) = (
-                expression.key.unwrap_or_default(),
-                expression.values.unwrap_or_default(),
-            );
+            let key = expression.key.unwrap_or_default();
+            let values = expression.values.unwrap_or_default();
             all.push(match expression.operator.as_deref()? {
                 "In" => LabelRequirement::In((key, values)),
                 "NotIn" => LabelRequirement::NotIn((key, values)),

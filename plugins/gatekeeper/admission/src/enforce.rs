@@ -37,17 +37,21 @@ impl Enforcer {
         if self.constraints.iter().next().is_none() {
             return Ok(Verdict::allow());
         }
+
         self.config.refresh()?;
-        let (json, namespace) = (review::admission_request(), review::namespace_object());
+        let json = review::admission_request();
+        let namespace = review::namespace_object();
         let request: Request = parse(&json)?;
         let matched = request.matched(namespace.as_deref(), &self.constraints, &self.config)?;
         if matched.is_empty() {
             return Ok(Verdict::allow());
         }
+
         self.templates
             .refresh(&cluster::kind("templates.gatekeeper.sh/v1", "ConstraintTemplate"))?;
         let mut input = request.input(&json, namespace.as_deref())?;
-        let (mut denials, mut warnings) = (Vec::new(), Vec::new());
+        let mut denials = Vec::new();
+        let mut warnings = Vec::new();
         for (action, constraint) in matched {
             // A constraint without a template is about to be deleted.
             let template = self
@@ -57,6 +61,7 @@ impl Enforcer {
             let Some(template) = template.filter(|template| template.reviews(&request.operation)) else {
                 continue;
             };
+
             let parameters = constraint.spec.parameters.as_ref().map(|given| given.0.clone());
             insert(
                 &mut input,
@@ -65,6 +70,7 @@ impl Enforcer {
             );
             let result = template.evaluate(input.clone(), &mut self.inventory, &self.config);
             let is_last = result.is_err() && budget::is_spent();
+
             // As in Gatekeeper, an error counts as a violation of this constraint.
             let messages = result.unwrap_or_else(|why| vec![format!("cannot evaluate {}: {why}", constraint.kind)]);
             let lines = if action == Action::Deny {
@@ -81,6 +87,7 @@ impl Enforcer {
                 break;
             }
         }
+
         let denial = (!denials.is_empty()).then(|| denials.join("\n"));
         Ok(Verdict { denial, warnings })
     }

@@ -39,7 +39,8 @@ impl Inventory {
             for Json(object) in objects.iter() {
                 budget::check()?;
                 let field = |name: &str| object["metadata"][name].as_string().map_or("", |text| text);
-                let (namespace, name) = (field("namespace"), field("name"));
+                let namespace = field("namespace");
+                let name = field("name");
                 if config.excludes("sync", if kind == "Namespace" { name } else { namespace }) {
                     continue;
                 }

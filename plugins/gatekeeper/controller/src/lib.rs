@@ -6,6 +6,7 @@ use gatekeeper_rego::{Program, Spec};
 use sampan_sdk::{
     controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
     time,
+    views::{CustomResourceDefinition, CustomResourceDefinitionCondition},
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -72,7 +73,7 @@ impl Controller for Templates {
             Some(stored) => {
                 plan.patch(
                     &stored,
-                    json!({"metadata": wanted["metadata"].take(), "spec": wanted["spec"].take()}),
+                    json!({"metadata": wanted[CustomResourceDefinition::METADATA].take(), "spec": wanted[CustomResourceDefinition::SPEC].take()}),
                 );
                 plan.patch_status(&template, status(&template, &stored, now_ms));
             }
@@ -118,11 +119,11 @@ fn definition(name: &str, template: &Object) -> Value {
 /// Gatekeeper has an entry in `byPod` for each of its pods, and tools read them.
 fn status(template: &Object, definition: &Object, now_ms: u64) -> Value {
     let mut entry = json!({"id": "sampan", "observedGeneration": template.generation(), "templateUID": template.uid()});
-    if let Some(refusal) = definition
+    let names = definition
         .condition("NamesAccepted")
-        .filter(|names| names["status"] == "False")
-    {
-        entry["errors"] = json!([{"code": "create_error", "message": refusal["message"]}]);
+        .map(CustomResourceDefinitionCondition::new);
+    if let Some(refusal) = names.filter(|names| names.status() == "False") {
+        entry["errors"] = json!([{"code": "create_error", "message": refusal.message()}]);
     }
     json!({
         "created": definition.has_condition("Established", "True"), "recreateAt": null, "byPod": [entry],

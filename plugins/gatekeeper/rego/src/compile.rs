@@ -101,7 +101,8 @@ struct Compiler {
 impl Compiler {
     /// Returns the node of a path, and creates it and those above it.
     fn node(&mut self, path: &[Value]) -> NodeId {
-        let (nodes, mut id) = (&mut self.compiled.tree.0, 0);
+        let nodes = &mut self.compiled.tree.0;
+        let mut id = 0;
         for (depth, key) in path.iter().enumerate() {
             let next = nodes.len();
             nodes[id].is_object = true;
@@ -199,7 +200,8 @@ impl Compiler {
         };
         let (query, variables) = translate().unwrap_or_else(|why| {
             self.compiled.problem.get_or_insert_with(|| why.clone());
-            let (body, heads) = (vec![Step::Fail(why)], vec![Term::Value(Value::Null)]);
+            let body = vec![Step::Fail(why)];
+            let heads = vec![Term::Value(Value::Null)];
             (Query { body, heads }, arity)
         });
         Branch { query, variables }

@@ -53,7 +53,8 @@ impl Machine<'_> {
 
     /// Evaluates only the rules on which the path depends. The result may be `Value::Undefined`.
     fn original_at(&mut self, path: &[Value]) -> Result<Value, Stop> {
-        let (mut id, mut rest) = (0, path);
+        let mut id = 0;
+        let mut rest = path;
         while let [key, after @ ..] = rest {
             let node = &self.tree.0[id];
             match node.children.get(key).filter(|_| !node.has_computed_keys) {
@@ -158,7 +159,8 @@ impl Machine<'_> {
     }
 
     fn function(&mut self, id: NodeId, arguments: &[Value]) -> Result<Value, Stop> {
-        let (node, mut result) = (&self.tree.0[id], Part::Empty);
+        let node = &self.tree.0[id];
+        let mut result = Part::Empty;
         for clause in &node.clauses {
             for value in self.branches(&clause.branches, arguments)? {
                 let conflict = || format!("the function {} has several values for the same arguments", node.name);

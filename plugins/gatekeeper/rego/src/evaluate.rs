@@ -274,7 +274,8 @@ impl Machine<'_> {
 
     /// OPA evaluates the calls among the `later` operands before a reference, so their errors count even if it is undefined.
     fn operand(&mut self, term: &Term, later: &[Term], frame: &mut [Value]) -> Result<Value, Stop> {
-        let (value, is_call) = (self.value(term, frame), |term: &Term| matches!(term, Term::Call(..)));
+        let value = self.value(term, frame);
+        let is_call = |term: &Term| matches!(term, Term::Call(..));
         if matches!(value, Err(Stop::Undefined)) && !is_call(term) {
             for call in later.iter().filter(|term| is_call(term)) {
                 self.value(call, frame)?;

@@ -81,7 +81,8 @@ fn arithmetic(operator: char, args: &[Value]) -> Option<Value> {
 }
 
 fn remainder(args: &[Value]) -> Option<Value> {
-    let (one, other) = (args[0].as_number().ok()?, args[1].as_number().ok()?);
+    let one = args[0].as_number().ok()?;
+    let other = args[1].as_number().ok()?;
     let is_defined = one.is_integer() && other.is_integer() && args[1] != Value::from(0_i64);
     is_defined.then(|| one.clone().modulo(other).ok().map(Value::from))?
 }
@@ -136,7 +137,8 @@ fn unmarshal(args: &[Value]) -> Option<Value> {
 }
 
 fn range(args: &[Value]) -> Option<Value> {
-    let (from, to) = (args[0].as_i64().ok()?, args[1].as_i64().ok()?);
+    let from = args[0].as_i64().ok()?;
+    let to = args[1].as_i64().ok()?;
     let numbers = (from..=to).chain((to..=from).rev().filter(|_| to < from));
     let numbers = numbers.take_while(|_| !budget::is_spent());
     Some(numbers.map(Value::from).collect::<Vec<_>>().into())
@@ -144,7 +146,8 @@ fn range(args: &[Value]) -> Option<Value> {
 
 /// Returns each pair of a path and the value there, parents before their members.
 fn walk(args: &[Value]) -> Option<Value> {
-    let (mut pairs, mut pending) = (Vec::<Value>::new(), vec![(Vec::new(), &args[0])]);
+    let mut pairs = Vec::<Value>::new();
+    let mut pending = vec![(Vec::new(), &args[0])];
     while let Some((path, value)) = pending.pop().filter(|_| !budget::is_spent()) {
         let members: Vec<(Value, &Value)> = match value {
             Value::Array(items) => (0_usize..).map(Value::from).zip(items.iter()).collect(),
@@ -201,7 +204,8 @@ fn change_case<T: Iterator<Item = char>>(value: &Value, change: fn(char) -> T) -
 
 /// The index counts characters. OPA does not search for an empty text.
 fn index_of(args: &[Value]) -> Option<Value> {
-    let (whole, part) = (text(&args[0])?, text(&args[1]).filter(|part| !part.is_empty())?);
+    let whole = text(&args[0])?;
+    let part = text(&args[1]).filter(|part| !part.is_empty())?;
     Some(
         whole
             .find(part)
@@ -220,8 +224,10 @@ fn substring(args: &[Value]) -> Option<Value> {
 fn replace_each(args: &[Value]) -> Option<Value> {
     let pairs = args[0].as_object().ok()?.iter_sorted();
     let pairs = pairs.map(|(old, new)| text(old).zip(text(new)));
-    let (pairs, mut rest) = (pairs.collect::<Option<Vec<_>>>()?, text(&args[1])?);
-    let (mut result, mut was_empty) = (String::new(), false);
+    let pairs = pairs.collect::<Option<Vec<_>>>()?;
+    let mut rest = text(&args[1])?;
+    let mut result = String::new();
+    let mut was_empty = false;
     while !budget::is_spent() {
         budget::charge(10 * pairs.len() as u64);
         let mut fitting = pairs.iter().filter(|(old, _)| rest.starts_with(old));

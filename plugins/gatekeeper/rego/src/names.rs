@@ -186,7 +186,8 @@ impl<'a> Names<'a> {
                 .terms(operands)?
                 .into_iter()
                 .reduce(|one, other| Term::Call(or, vec![one, other]));
-            let (body, heads) = (Vec::from_iter(union.map(Step::Test)), self.terms(heads)?);
+            let body = Vec::from_iter(union.map(Step::Test));
+            let heads = self.terms(heads)?;
             return Ok(Term::Comprehension(kind, Query { body, heads }));
         }
         let (name, operands) = match expr {
@@ -236,7 +237,8 @@ impl<'a> Names<'a> {
         body: &'a [LiteralStmt],
     ) -> Result<Term, String> {
         let since = self.declared.len();
-        let (body, heads) = (self.body(body)?, self.terms(heads.iter().copied())?);
+        let body = self.body(body)?;
+        let heads = self.terms(heads.iter().copied())?;
         self.declared.truncate(since);
         Ok(Term::Comprehension(kind, Query { body, heads }))
     }
@@ -249,7 +251,8 @@ impl<'a> Names<'a> {
     }
 
     fn reference(&mut self, reference: Reference<'a>) -> Result<Term, String> {
-        let (at, mut path) = (reference.root.span(), Vec::new());
+        let at = reference.root.span();
+        let mut path = Vec::new();
         let root = match reference.name() {
             None => self.term(reference.root)?,
             Some("_") => Term::Var(self.new_variable(at)),

@@ -11,7 +11,8 @@ const DECIMAL_DIGITS: usize = 15;
 
 /// Joins the operands from the left with `+`, `-`, `*` or `/`. The result is undefined unless all are numbers.
 pub fn fold<'a>(operator: char, first: &Value, rest: impl Iterator<Item = &'a Value> + Clone) -> Option<Value> {
-    let (mut result, mut is_whole) = (first.as_number().ok()?.clone(), true);
+    let mut result = first.as_number().ok()?.clone();
+    let mut is_whole = true;
     for operand in rest.clone() {
         let number = operand.as_number().ok()?;
         is_whole &= result.is_integer() && number.is_integer();
@@ -81,7 +82,8 @@ impl Fraction {
     /// Rounds `above` / `below` × 2^`exponent` to the nearest number with [`DIGITS`] digits, and a tie to the even one.
     fn rounded(above: BigInt, below: &BigInt, exponent: i64) -> Option<Self> {
         let sign = above.sign() * below.sign();
-        let (above, below) = (above.magnitude() << (DIGITS + 1 + below.bits()), below.magnitude());
+        let above = above.magnitude() << (DIGITS + 1 + below.bits());
+        let below = below.magnitude();
         let quotient = (below.bits() > 0).then(|| &above / below)?;
         let dropped = quotient.bits().saturating_sub(DIGITS).max(1);
         let is_tie = quotient.trailing_zeros() == Some(dropped - 1) && (&above % below).bits() == 0;
@@ -103,7 +105,8 @@ impl Fraction {
     }
 
     fn join(&self, operator: char, other: &Self) -> Option<Self> {
-        let (one, low) = (BigInt::from(1), self.exponent.min(other.exponent));
+        let one = BigInt::from(1);
+        let low = self.exponent.min(other.exponent);
         let aligned = |number: &Self| &number.mantissa << (number.exponent - low);
         match operator {
             '+' => Self::rounded(aligned(self) + aligned(other), &one, low),

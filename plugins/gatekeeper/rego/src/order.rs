@@ -72,7 +72,8 @@ impl Orderer<'_> {
         let mut pending = Vec::new();
         body.iter().for_each(|step| split(step, &mut pending));
         while !pending.is_empty() {
-            let (before, mut first_stuck) = (pending.len(), None);
+            let before = pending.len();
+            let mut first_stuck = None;
             pending.retain(|step| {
                 let result = self.attempt(|this| this.step(step, false));
                 result.map_err(|stuck| _ = first_stuck.get_or_insert(stuck)).is_err()
@@ -90,7 +91,8 @@ impl Orderer<'_> {
 
     /// Leaves no statement and no binding if `order` is stuck.
     fn attempt(&mut self, order: impl FnOnce(&mut Self) -> Result<(), Stuck>) -> Result<(), Stuck> {
-        let (steps, bindings) = (self.steps.len(), self.trail.len());
+        let steps = self.steps.len();
+        let bindings = self.trail.len();
         self.spend(1).and_then(|()| order(self)).inspect_err(|_| {
             self.steps.truncate(steps);
             self.unbind(bindings);
@@ -134,7 +136,8 @@ impl Orderer<'_> {
                 return forward.or_else(|stuck| self.unify(other, one).map_err(|_| stuck));
             }
             Step::Each(collection, [key, value]) => {
-                let (collection, mut checks) = (self.value(collection)?, Vec::new());
+                let collection = self.value(collection)?;
+                let mut checks = Vec::new();
                 let patterns = [self.pattern(key, &mut checks)?, self.pattern(value, &mut checks)?];
                 self.steps.push(Step::Each(collection, patterns));
                 return self.body(&checks);
@@ -166,7 +169,8 @@ impl Orderer<'_> {
     }
 
     fn unify(&mut self, pattern: &Term, value: &Term) -> Result<(), Stuck> {
-        let (value, mut checks) = (self.value(value)?, Vec::new());
+        let value = self.value(value)?;
+        let mut checks = Vec::new();
         let pattern = if self.binds(pattern) {
             self.pattern(pattern, &mut checks)?
         } else {
@@ -215,7 +219,8 @@ impl Orderer<'_> {
     fn values(&mut self, terms: &[Term]) -> Result<Vec<Term>, Stuck> {
         let mut ordered: Vec<Option<Term>> = vec![None; terms.len()];
         loop {
-            let (bindings, mut first_stuck) = (self.trail.len(), None);
+            let bindings = self.trail.len();
+            let mut first_stuck = None;
             for (term, done) in terms.iter().zip(&mut ordered).filter(|(_, done)| done.is_none()) {
                 if let Err(stuck) = self.attempt(|this| this.value(term).map(|term| *done = Some(term))) {
                     first_stuck.get_or_insert(stuck);
@@ -252,7 +257,8 @@ impl Orderer<'_> {
         for key in path {
             if self.binds(key) {
                 let mut checks = Vec::new();
-                let (key, member) = (self.pattern(key, &mut checks)?, self.new_bound_variable());
+                let key = self.pattern(key, &mut checks)?;
+                let member = self.new_bound_variable();
                 self.steps.push(Step::Each(term, [key, Term::Bind(member)]));
                 self.body(&checks)?;
                 term = Term::Var(member);

@@ -51,7 +51,9 @@ fn one_line(name: &str, error: impl Display) -> String {
 fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
     // The parser reports what the lexer refuses.
     let tokens = tokens(rego).unwrap_or_default();
-    let (mut insertions, mut rules, mut depth) = (Vec::new(), vec![Vec::new()], 0_usize);
+    let mut insertions = Vec::new();
+    let mut rules = vec![Vec::new()];
+    let mut depth = 0_usize;
     for (before, token) in tokens.iter().zip(tokens.iter().skip(1)) {
         let starts_anew = token.1.line > before.1.line && ends_term(before);
         depth = depth.saturating_sub(is_any(token, &[")", "]", "}"]).into());
@@ -97,7 +99,8 @@ fn of_keywords<'a>(tokens: &[Token]) -> impl Iterator<Item = Insertion<'a>> {
 /// Insertions at one position keep their order.
 fn insert(rego: &str, mut insertions: Vec<Insertion<'_>>) -> Result<String, String> {
     insertions.sort_by_key(|(at, _)| *at);
-    let (mut text, mut copied) = (String::new(), 0);
+    let mut text = String::new();
+    let mut copied = 0;
     for (at, inserted) in insertions {
         text.extend([&rego[copied..at as usize], inserted]);
         copied = at as usize;
