@@ -79,7 +79,8 @@ extern "C" fn memory_size() -> u32 {
 /// Replaces the policy's instruction `memory.grow`.
 #[unsafe(no_mangle)]
 extern "C" fn memory_grow(pages: u32) -> u32 {
-    let (before, reused) = (memory_size(), pages.min(SPARE.get()));
+    let before = memory_size();
+    let reused = pages.min(SPARE.get());
     if pages > reused && grow(pages - reused) == REFUSED {
         return REFUSED;
     }

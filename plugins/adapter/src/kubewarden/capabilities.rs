@@ -87,7 +87,8 @@ fn read(operation: &str, payload: &Value) -> Result<String, String> {
     match operation {
         "get_resource" => cluster::get(&kind, &text("namespace"), &text("name"))?.ok_or_else(|| {
             // Policies tell a missing object from other errors by these words.
-            let (name, namespace) = (text("name"), payload["namespace"].as_str());
+            let name = text("name");
+            let namespace = payload["namespace"].as_str();
             format!(
                 "Cannot find {}/{} named '{name}' inside of namespace '{namespace:?}'",
                 kind.api_version, kind.kind
@@ -100,7 +101,8 @@ fn read(operation: &str, payload: &Value) -> Result<String, String> {
                 field_selector: text("field_selector"),
             };
             let items = without_audited(cluster::list(&kind, &query)?).join(",");
-            let (version, list) = (json!(kind.api_version), json!(kind.kind + "List"));
+            let version = json!(kind.api_version);
+            let list = json!(kind.kind + "List");
             Ok(format!(
                 r#"{{"apiVersion":{version},"kind":{list},"metadata":{{}},"items":[{items}]}}"#
             ))

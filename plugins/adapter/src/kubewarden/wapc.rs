@@ -64,10 +64,8 @@ extern "C" fn __host_call(
     payload: u32,
     length: u32,
 ) -> u32 {
-    let (namespace, operation) = (
-        read_text(namespace, namespace_length),
-        read_text(operation, operation_length),
-    );
+    let namespace = read_text(namespace, namespace_length);
+    let operation = read_text(operation, operation_length);
     let answer = capabilities::call(&namespace, &operation, &read_text(payload, length));
     let succeeded = answer.is_ok();
     HOST_ERROR.set(answer.as_ref().err().cloned().unwrap_or_default());

@@ -142,10 +142,8 @@ extern "C" fn call(
     payload: u32,
     length: u32,
 ) -> u32 {
-    let (namespace, operation) = (
-        read_text(namespace, namespace_length),
-        read_text(operation, operation_length),
-    );
+    let namespace = read_text(namespace, namespace_length);
+    let operation = read_text(operation, operation_length);
     let answer = capabilities::call(&namespace, &operation, &read_text(payload, length));
     let (Ok(text) | Err(text)) = &answer;
     PROCESS.with_borrow_mut(|process| process.stdin.extend(text.as_bytes()));
@@ -255,7 +253,8 @@ extern "C" fn clock_time_get(clock: u32, _precision: u64, time: u32) -> u32 {
 #[unsafe(no_mangle)]
 extern "C" fn poll_oneoff(subscriptions: u32, events: u32, count: u32, total: u32) -> u32 {
     for index in 0..count {
-        let (subscription, event) = (subscriptions + 48 * index, events + 32 * index);
+        let subscription = subscriptions + 48 * index;
+        let event = events + 32 * index;
         let ([kind], [is_absolute]) = (read_array(subscription + 8), read_array(subscription + 40));
         if kind == 0 && is_absolute == 0 {
             PROCESS.with_borrow_mut(|process| process.elapsed += u64::from_le_bytes(read_array(subscription + 24)));

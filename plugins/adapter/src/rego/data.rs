@@ -97,7 +97,8 @@ fn insert_objects(document: Handle, keys: &[String], kind: &Kind) -> Result<(), 
         label_selector: String::new(),
         field_selector: String::new(),
     };
-    let (objects, resource) = (cluster::list(kind, &all)?, resource_name::plural(&kind.kind));
+    let objects = cluster::list(kind, &all)?;
+    let resource = resource_name::plural(&kind.kind);
     let Kind { api_version, kind } = kind;
     for json in objects {
         let Object { metadata } =

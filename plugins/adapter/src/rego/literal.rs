@@ -36,7 +36,8 @@ fn term(rest: &mut &str) -> Option<Term> {
     }
     let is_array = skip(rest, "[");
     if is_array || skip(rest, "{") {
-        let (mut items, mut pairs) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut pairs = Vec::new();
         while !skip(rest, if is_array { "]" } else { "}" }) {
             let item = term(rest)?;
             if skip(rest, ":") {

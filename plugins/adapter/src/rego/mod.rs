@@ -86,7 +86,8 @@ impl Rego {
                 .unwrap_or_else(|error| fail(&format!("cannot read the request: {error}")));
             return Handle::parse(object.or(old_object).map_or("{}", RawValue::get));
         }
-        let (input, request) = (Handle::parse(&self.envelope), Handle::parse(request));
+        let input = Handle::parse(&self.envelope);
+        let request = Handle::parse(request);
         // OPA's name and Gatekeeper's: a rule that looked for the other one would accept everything.
         input.insert(&["request"], request);
         input.insert(&["review"], request);

@@ -49,7 +49,8 @@ impl Moment {
     pub fn at(instant: i64, zone: &str) -> Option<Self> {
         let (offset, zone) = offset_in(zone, instant.div_euclid(SECOND))?;
         let seconds = instant.div_euclid(SECOND) + offset;
-        let (days, time) = (seconds.div_euclid(DAY), seconds.rem_euclid(DAY));
+        let days = seconds.div_euclid(DAY);
+        let time = seconds.rem_euclid(DAY);
         // Nanoseconds in 64 bits span 584 years, so this guess is at most one year off.
         let guess = 1970 + days.div_euclid(365);
         let year = (guess - 1..=guess + 1).rfind(|year| days_before(*year, 1) <= days)?;
@@ -98,7 +99,8 @@ impl Moment {
 pub fn days_before(year: i64, month: i64) -> i64 {
     // These years start in March, so that a leap day is their last.
     let months = year * 12 + month - 3;
-    let (year, month) = (months.div_euclid(12), months.rem_euclid(12));
+    let year = months.div_euclid(12);
+    let month = months.rem_euclid(12);
     let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
     year * 365 + leap_days + (153 * month + 2) / 5 - 719_468
 }

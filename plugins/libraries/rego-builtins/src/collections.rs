@@ -5,7 +5,8 @@ use crate::{
 };
 
 pub fn range_step(args: &[Term]) -> Option<Term> {
-    let (from, to) = (args[0].integer()?, args[1].integer()?);
+    let from = args[0].integer()?;
+    let to = args[1].integer()?;
     let is_huge = matches!(&args[2], Term::Number(text) if text.bytes().all(|digit| digit.is_ascii_digit()));
     let step = args[2]
         .integer()
@@ -73,7 +74,8 @@ pub fn reachable_paths(args: &[Term]) -> Option<Term> {
     let graph = Sorted::new(args[0].pairs()?);
     let roots = args[1].items()?.iter().filter(|root| graph.get(root).is_some());
     let mut pending = Vec::from_iter(roots.map(|root| vec![root]));
-    let (mut paths, mut bytes) = (Vec::new(), 0);
+    let mut paths = Vec::new();
+    let mut bytes = 0;
     while let Some(path) = pending.pop() {
         let neighbours = graph.get(path.last()?)?.items().unwrap_or_default();
         let mut ends = neighbours.is_empty();

@@ -8,7 +8,8 @@ pub fn translate(pattern: &str) -> Option<String> {
         rest: pattern,
         out: String::new(),
     };
-    let (mut depth, mut can_repeat) = (0_usize, false);
+    let mut depth = 0_usize;
+    let mut can_repeat = false;
     while let Some(next) = reader.next() {
         let count = if next == '{' { count(reader.rest) } else { None };
         let is_repetition = count.is_some() || "*+?".contains(next);

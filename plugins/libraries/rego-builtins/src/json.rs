@@ -9,7 +9,9 @@ pub fn marshal(args: &[Term]) -> Option<Term> {
 }
 
 pub fn marshal_with_options(args: &[Term]) -> Option<Term> {
-    let (mut prefix, mut indent, mut is_pretty) = (None, None, None);
+    let mut prefix = None;
+    let mut indent = None;
+    let mut is_pretty = None;
     for (name, value) in args[1].pairs()? {
         match (name.text()?, value) {
             ("prefix", Term::String(text)) => prefix = Some(text.as_str()),
@@ -21,7 +23,8 @@ pub fn marshal_with_options(args: &[Term]) -> Option<Term> {
     if !is_pretty.unwrap_or(prefix.or(indent).is_some()) {
         return marshal(args);
     }
-    let (prefix, indent) = (prefix.unwrap_or_default(), indent.unwrap_or("\t"));
+    let prefix = prefix.unwrap_or_default();
+    let indent = indent.unwrap_or("\t");
     Some([prefix, &written(&args[0], Some((prefix, indent)))?].concat().into())
 }
 
@@ -92,7 +95,8 @@ fn quote(text: &str) -> String {
 /// The result is undefined if one operation cannot be applied.
 pub fn patch(args: &[Term]) -> Option<Term> {
     let Term::Array(operations) = &args[1] else { return None };
-    let (mut document, mut bytes) = (args[0].clone(), 0);
+    let mut document = args[0].clone();
+    let mut bytes = 0;
     for operation in operations {
         let path = segments(operation.field("path")?)?;
         let from = || segments(operation.field("from")?);

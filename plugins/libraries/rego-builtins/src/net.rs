@@ -34,13 +34,16 @@ pub fn contains(args: &[Term]) -> Option<Term> {
 }
 
 pub fn intersects(args: &[Term]) -> Option<Term> {
-    let (one, other) = (range(args[0].text()?)?, range(args[1].text()?)?);
+    let one = range(args[0].text()?)?;
+    let other = range(args[1].text()?)?;
     Some((one.contains(&other) || other.contains(&one)).into())
 }
 
 /// Returns the pairs of keys at which a range of the first argument contains an address or a range of the second.
 pub fn contains_matches(args: &[Term]) -> Option<Term> {
-    let (outers, inners, mut pairs) = (keyed(&args[0]), keyed(&args[1]), Vec::new());
+    let outers = keyed(&args[0]);
+    let inners = keyed(&args[1]);
+    let mut pairs = Vec::new();
     for (outer_key, outer) in &outers {
         let outer = (*outer)?;
         for (inner_key, inner) in &inners {

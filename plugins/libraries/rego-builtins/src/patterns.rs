@@ -77,7 +77,8 @@ pub fn find_groups(args: &[Term]) -> Option<Term> {
 
 /// A negative `most` stands for all.
 fn first(most: &Term, matches: impl Iterator<Item = Term>) -> Option<Term> {
-    let (most, mut bytes) = (usize::try_from(most.integer()?).unwrap_or(usize::MAX), 0);
+    let most = usize::try_from(most.integer()?).unwrap_or(usize::MAX);
+    let mut bytes = 0;
     let bounded = matches.take(most).map(|found| {
         bytes += found.measure().0;
         within(bytes, MAX_BYTES).map(|()| found)
@@ -87,10 +88,12 @@ fn first(most: &Term, matches: impl Iterator<Item = Term>) -> Option<Term> {
 
 /// The arguments are the text, the pattern, and the replacement, in which `$1` stands for a group.
 pub fn replace(args: &[Term]) -> Option<Term> {
-    let (text, replacement) = (args[0].text()?, args[2].text()?);
+    let text = args[0].text()?;
+    let replacement = args[2].text()?;
     let references = replacement.matches('$').count();
     search(args[1].text()?, |regex| {
-        let (mut result, mut copied) = (String::new(), 0);
+        let mut result = String::new();
+        let mut copied = 0;
         for found in regex.captures_iter(text) {
             let whole = found.get(0)?;
             within(whole.len().saturating_mul(references).max(result.len()), MAX_BYTES)?;
@@ -104,9 +107,11 @@ pub fn replace(args: &[Term]) -> Option<Term> {
 
 /// In Go, an empty match at either end splits nothing off.
 pub fn split(args: &[Term]) -> Option<Term> {
-    let (pattern, text) = (args[0].text()?, args[1].text()?);
+    let pattern = args[0].text()?;
+    let text = args[1].text()?;
     search(pattern, |regex| {
-        let (mut parts, mut start) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut start = 0;
         for found in regex.find_iter(text) {
             if found.end() > 0 && found.start() < text.len() {
                 parts.push(text[start..found.start()].into());
@@ -123,8 +128,10 @@ pub fn split(args: &[Term]) -> Option<Term> {
 /// The arguments are a text with patterns in it, the text to match, and the characters before and after each pattern.
 pub fn template_match(args: &[Term]) -> Option<Term> {
     let delimiter = |index: usize| args[index].text().filter(|text| text.len() == 1)?.chars().next();
-    let (open, close) = (delimiter(2)?, delimiter(3)?);
-    let (mut pattern, mut depth) = (String::new(), 0_usize);
+    let open = delimiter(2)?;
+    let close = delimiter(3)?;
+    let mut pattern = String::new();
+    let mut depth = 0_usize;
     for next in args[0].text()?.chars() {
         let before = depth;
         if next == open {
@@ -153,7 +160,9 @@ pub fn glob_match(args: &[Term]) -> Option<Term> {
             format!("[^{}]", escaped.collect::<Option<String>>()?)
         }
     };
-    let (mut regex, mut braces, mut in_class) = (String::new(), 0, false);
+    let mut regex = String::new();
+    let mut braces = 0;
+    let mut in_class = false;
     let mut chars = args[0].text()?.chars().peekable();
     while let Some(next) = chars.next() {
         regex += &match (next, in_class) {

@@ -49,7 +49,10 @@ struct Directive<'a> {
 /// Formats as Rego's `sprintf`. Mistakes show in the result, as `%!d(string=a)` or `%!v(MISSING)`.
 pub fn sprintf(format: &str, arguments: &[Term]) -> String {
     let arguments = Vec::from_iter(arguments.iter().map(Argument::of));
-    let (mut out, mut rest, mut next, mut is_reordered) = (String::new(), format, 0, false);
+    let mut out = String::new();
+    let mut rest = format;
+    let mut next = 0;
+    let mut is_reordered = false;
     while let Some((text, after)) = rest.split_once('%') {
         out += text;
         rest = after;
@@ -89,7 +92,8 @@ impl<'a> Directive<'a> {
     fn take(rest: &mut &'a str) -> Self {
         // Rust's formatting panics at larger widths.
         let number = |rest: &mut &str| take(rest, "0123456789").parse::<i16>().unwrap_or(0) as usize;
-        let (flags, width) = (take(rest, "+-# 0"), number(rest));
+        let flags = take(rest, "+-# 0");
+        let width = number(rest);
         let precision = (take(rest, ".") == ".").then(|| number(rest));
         let index = (take(rest, "[") == "[").then(|| number(rest));
         if index.is_some() {

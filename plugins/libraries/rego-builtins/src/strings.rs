@@ -37,7 +37,8 @@ pub fn count(args: &[Term]) -> Option<Term> {
 
 /// The indexes count characters, and matches may overlap.
 pub fn indexes(args: &[Term]) -> Option<Term> {
-    let (text, part) = (args[0].text()?, args[1].text().filter(|part| !part.is_empty())?);
+    let text = args[0].text()?;
+    let part = args[1].text().filter(|part| !part.is_empty())?;
     let starts = text.char_indices().enumerate();
     let found = starts.filter(|(_, (at, _))| text[*at..].starts_with(part));
     Some(Term::Array(found.map(|(index, _)| Term::number(index)).collect()))
@@ -52,7 +53,8 @@ pub fn any_suffix(args: &[Term]) -> Option<Term> {
 }
 
 fn any_match(args: &[Term], matches: fn(&str, &str) -> bool) -> Option<Term> {
-    let (texts, parts) = (one_or_many(&args[0])?, one_or_many(&args[1])?);
+    let texts = one_or_many(&args[0])?;
+    let parts = one_or_many(&args[1])?;
     Some(
         texts
             .iter()
@@ -98,7 +100,8 @@ pub fn from_query(args: &[Term]) -> Option<Term> {
 pub fn object_to_query(args: &[Term]) -> Option<Term> {
     let mut fields = Vec::new();
     for (name, values) in args[0].pairs()? {
-        let (name, mut texts) = (name.text()?, one_or_many(values)?);
+        let name = name.text()?;
+        let mut texts = one_or_many(values)?;
         if matches!(values, Term::Set(_)) {
             texts.sort_unstable();
         }

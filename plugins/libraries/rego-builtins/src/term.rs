@@ -101,7 +101,8 @@ impl Term {
         };
         match (self, other) {
             (Term::Number(one), Term::Number(other)) => {
-                let (one, other) = (number(one), number(other));
+                let one = number(one);
+                let other = number(other);
                 one.0.total_cmp(&other.0).then(one.1.cmp(&other.1))
             }
             (Term::String(one), Term::String(other)) => one.cmp(other),

@@ -48,7 +48,8 @@ pub fn add_date(args: &[Term]) -> Option<Term> {
 pub fn diff(args: &[Term]) -> Option<Term> {
     let ((one, zone), (other, its_zone)) = (instant(&args[0])?, instant(&args[1])?);
     offset_in(its_zone, 0)?;
-    let (from, to) = (Moment::at(one.min(other), zone)?, Moment::at(one.max(other), zone)?);
+    let from = Moment::at(one.min(other), zone)?;
+    let to = Moment::at(one.max(other), zone)?;
     let fields = |at: &Moment| [at.year, at.month, at.day, at.hour, at.minute, at.second];
     let mut difference = fields(&to);
     for (index, size) in [0, 12, from.days_of_month(), 24, 60, 60].into_iter().enumerate().rev() {
@@ -91,7 +92,8 @@ pub fn parse_duration(args: &[Term]) -> Option<Term> {
     if rest == "0" {
         return Some(Term::number(0));
     }
-    let (is_number, mut sum) = (|c: char| c.is_ascii_digit() || c == '.', 0_i128);
+    let is_number = |c: char| c.is_ascii_digit() || c == '.';
+    let mut sum = 0_i128;
     loop {
         let (number, after) = rest.split_at(rest.find(|c| !is_number(c))?);
         let unit;

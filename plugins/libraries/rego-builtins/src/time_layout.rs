@@ -55,7 +55,8 @@ fn is_offset(part: &str) -> bool {
 
 pub fn format(layout: &str, at: &Moment) -> String {
     let month = MONTHS[(at.month - 1).rem_euclid(12) as usize];
-    let (half_day_hour, day_of_year) = ((at.hour + 11) % 12 + 1, at.days() - days_before(at.year, 1) + 1);
+    let half_day_hour = (at.hour + 11) % 12 + 1;
+    let day_of_year = at.days() - days_before(at.year, 1) + 1;
     let written = |part: &str| {
         let padded = |number: i64| format!("{number:00$}", part.len());
         match part {
@@ -94,7 +95,8 @@ fn format_offset(part: &str, offset: i64) -> String {
     if offset == 0 && part.starts_with('Z') {
         return "Z".to_owned();
     }
-    let (sign, seconds) = (if offset < 0 { '-' } else { '+' }, offset.abs());
+    let sign = if offset < 0 { '-' } else { '+' };
+    let seconds = offset.abs();
     let numbers = [seconds / 3600, seconds / 60 % 60, seconds % 60].map(|number| format!("{number:02}"));
     let text = format!("{sign}{}", numbers.join(if part.contains(':') { ":" } else { "" }));
     text.chars().take(part.len()).collect()

@@ -74,7 +74,8 @@ impl Reader {
 
 /// Keys and values alternate in `items`. Of two equal keys, the later one counts.
 fn mapping(items: Vec<Term>) -> Option<Term> {
-    let (mut fields, mut items) = (BTreeMap::new(), items.into_iter());
+    let mut fields = BTreeMap::new();
+    let mut items = items.into_iter();
     while let Some((key, value)) = items.next().zip(items.next()) {
         match key {
             Term::String(name) if name == "<<" => {

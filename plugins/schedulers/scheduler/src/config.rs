@@ -178,6 +178,7 @@ impl Config {
         if let Some((name, weight)) = all.iter().find(|(_, weight)| !(0..=MAX_WEIGHT).contains(weight)) {
             return Err(format!("weights.{name}: {weight} must be from 0 to {MAX_WEIGHT}"));
         }
+
         let strategy = &self.scoring_strategy;
         let resources = strategy.resources.iter().chain(&self.balanced_resources.0);
         if resources
@@ -197,9 +198,11 @@ impl Config {
         if strategy.kind == Kind::RequestedToCapacityRatio {
             check_shape(&strategy.shape)?;
         }
+
         if !(0..=100).contains(&self.hard_pod_affinity_weight.0) {
             return Err("hardPodAffinityWeight must be from 0 to 100".to_owned());
         }
+
         if self.defaulting_type == Defaulting::System && !self.default_constraints.is_empty() {
             return Err("defaultConstraints: only allowed if defaultingType is List".to_owned());
         }

@@ -103,9 +103,12 @@ pub fn scan(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Rule
 
 fn normalize(scored: &mut [ScoredNode], spread: &[Option<i64>], weights: &[i64; 7], spreads: bool) {
     let highest = |scorer: usize| scored.iter().map(|scored| scored.raw[scorer]).max().unwrap_or(0);
-    let (preferred_weight, soft_taints, pod_affinity) = (highest(3), highest(4), highest(5));
+    let preferred_weight = highest(3);
+    let soft_taints = highest(4);
+    let pod_affinity = highest(5);
     let least_pod_affinity = scored.iter().map(|scored| scored.raw[5]).min().unwrap_or(0);
-    let (lowest, most) = (spread.iter().flatten().min(), spread.iter().flatten().max());
+    let lowest = spread.iter().flatten().min();
+    let most = spread.iter().flatten().max();
     for (scored, spread) in scored.iter_mut().zip(spread) {
         let normalized = &mut scored.normalized;
         normalized[3] = upwards(normalized[3], preferred_weight);

@@ -92,7 +92,8 @@ impl Engine {
 
     /// Returns the number of a class's current rules.
     fn rules_of(&mut self, class: u32) -> Option<u32> {
-        let (counts, topology) = (&self.cluster.counts, &self.cluster.counts.topology);
+        let counts = &self.cluster.counts;
+        let topology = &self.cluster.counts.topology;
         if self.rule_cache.follow(counts.generation) || self.locality != topology.locality {
             self.locality = topology.locality;
             self.index_cache = IndexCache::default();

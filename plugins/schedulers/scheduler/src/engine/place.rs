@@ -80,7 +80,8 @@ impl Engine {
     /// Returns whether the index cannot be used. That is so if nominated pods affect where this one may go, since
     /// counters do not include them, or if the rules have too many topology keys.
     fn needs_full_scan(&self, rules: u32) -> bool {
-        let (mirror, counts) = (&self.cluster.mirror, &self.cluster.counts);
+        let mirror = &self.cluster.mirror;
+        let counts = &self.cluster.counts;
         let rules = self.rule_cache.get(rules);
         if rules.many_keys {
             return true;

@@ -66,8 +66,10 @@ impl Pair<'_> {
 
     /// Returns the best node of the feasible rows.
     fn best_of(&mut self, context: &ScoreContext<'_>, rows: &[Row]) -> Option<u32> {
-        let (mut pod_affinity, mut spread) = (Range::EMPTY, Range::EMPTY);
-        let (mut preferred_weight, mut soft_taints) = (0, 0);
+        let mut pod_affinity = Range::EMPTY;
+        let mut spread = Range::EMPTY;
+        let mut preferred_weight = 0;
+        let mut soft_taints = 0;
         for row in rows {
             let base = &self.base.bases[row.base as usize];
             preferred_weight = preferred_weight.max(base.preferred_weight);

@@ -72,7 +72,8 @@ impl Layout {
         };
         layout.place_spread(rules);
         for near in &rules.affinity {
-            let (counter, key) = (near.counter, near.key);
+            let counter = near.counter;
+            let key = near.key;
             let at = layout.at(key, Own::Any { counter, key });
             layout.affinity.push(at);
         }
@@ -91,12 +92,14 @@ impl Layout {
 
     fn place_spread(&mut self, rules: &Rules) {
         for hard in &rules.hard {
-            let (counter, key) = (hard.counter, hard.key);
+            let counter = hard.counter;
+            let key = hard.key;
             let at = self.at(key, Own::Count { counter, key });
             self.hard.push(at);
         }
         for soft in &rules.soft {
-            let (counter, key) = (soft.counter, soft.key);
+            let counter = soft.counter;
+            let key = soft.key;
             let own = Own::Count { counter, key };
             let at = if soft.by_host {
                 At::Own(self.keep(own))

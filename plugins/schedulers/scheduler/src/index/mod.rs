@@ -129,7 +129,8 @@ impl Index {
 
     /// Applies the changes since the last call. Returns the number of evaluated nodes.
     pub fn catch_up(&mut self, context: &ScoreContext<'_>) -> usize {
-        let (mirror, counts) = (&context.cluster.mirror, &context.cluster.counts);
+        let mirror = &context.cluster.mirror;
+        let counts = &context.cluster.counts;
         if self.seen == mirror.journal.end() {
             return 0;
         }
@@ -143,7 +144,8 @@ impl Index {
         let sparse = self.cells.len() > 64 + 2 * self.cells.iter().filter(|cell| cell.live > 0).count();
         let touched = mirror.journal.since(self.seen).filter(|touched| touched.len() <= most);
         let Some(touched) = touched.filter(|_| !images_moved && !sparse) else {
-            let (used, ranking) = (self.used, self.ranking.take());
+            let used = self.used;
+            let ranking = self.ranking.take();
             *self = Index::build(context, self.rules.clone(), self.layout.clone());
             (self.used, self.ranking) = (used, ranking);
             return self.slots.size();
@@ -181,7 +183,8 @@ impl Index {
         for cell in &mut self.cells {
             cell.clear();
         }
-        let (cells, entries) = (&mut self.cells, &mut self.entries);
+        let cells = &mut self.cells;
+        let entries = &mut self.entries;
         self.slots.each(|node, slot| {
             let cell = &mut cells[slot.cell as usize];
             if cell.against.is_empty() {

@@ -115,7 +115,8 @@ impl Index {
         scratch: &Scratch,
         counts: &Counts,
     ) -> Option<Rule> {
-        let (rules, layout) = (&question.rules, &question.layout);
+        let rules = &question.rules;
+        let layout = &question.layout;
         let parts = &self.bases[row.base as usize].parts;
         let locals = &scratch.locals[row.locals..];
         for ((hard, at), least) in rules.hard.iter().zip(&layout.hard).zip(&scratch.least) {

@@ -38,7 +38,8 @@ impl Index {
     }
 
     fn base_of(&mut self, context: &ScoreContext<'_>, node: &Node) -> u32 {
-        let (rules, mirror) = (&self.rules, &context.cluster.mirror);
+        let rules = &self.rules;
+        let mirror = &context.cluster.mirror;
         let against = rules.against(node, &mirror.names);
         let open = against.is_none();
         let base = Base {
@@ -109,7 +110,9 @@ impl Index {
             expect_awaited(&mut altered, rules.priority);
             return (self.closed_cell(altered.against(&rules)), 0);
         }
-        let (demand, room, names) = (&rules.demand, &node.room, &context.cluster.mirror.names);
+        let demand = &rules.demand;
+        let room = &node.room;
+        let names = &context.cluster.mirror.names;
         let [fit, balance, images, ..] = context.weights;
         let score = match (*fit, *balance) {
             (0, 0) => 0,

@@ -63,6 +63,7 @@ pub fn victims(cluster: &Cluster, rules: &Rules, node: &Node) -> Option<(Cost, V
     if potential.is_empty() || !could_help(cluster, rules, node) {
         return None;
     }
+
     let plain = Altered::new(cluster, node);
     let mut with_awaited = plain.clone();
     let mut cases = Cases {
@@ -75,9 +76,11 @@ pub fn victims(cluster: &Cluster, rules: &Rules, node: &Node) -> Option<(Cost, V
     if !cases.fits() {
         return None;
     }
+
     potential.retain(|pod| mirror.pod(*pod).is_some_and(|slot| !slot.ending));
     let start = |pod: u32| mirror.pod(pod).map_or(0, |slot| slot.start);
     potential.sort_unstable_by_key(|pod| (Reverse(mirror.priority_of(*pod)), start(*pod), *pod));
+
     let (violating, harmless) = split_by_budgets(cluster, &potential);
     let mut violations = 0;
     let mut chosen = Vec::new();
@@ -93,6 +96,7 @@ pub fn victims(cluster: &Cluster, rules: &Rules, node: &Node) -> Option<(Cost, V
             violations += u32::from(violates);
         }
     }
+
     chosen.sort_unstable_by_key(|pod| (Reverse(mirror.priority_of(*pod)), start(*pod), *pod));
     let highest = chosen.first().map(|pod| mirror.priority_of(*pod));
     let most_important = chosen.iter().filter(|pod| Some(mirror.priority_of(**pod)) == highest);

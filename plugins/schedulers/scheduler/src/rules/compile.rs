@@ -103,7 +103,8 @@ impl Compiler<'_> {
     /// Returns the terms that affect the class: anti-affinities of existing pods that exclude it, and all terms that
     /// score.
     fn pulls(&mut self, class: &Class) -> (Vec<Near>, Vec<Pull>) {
-        let (mut existing, mut pulls) = (Vec::new(), Vec::new());
+        let mut existing = Vec::new();
+        let mut pulls = Vec::new();
         let carried = &self.cluster.counts.carried;
         let about = carried.about(class, &self.cluster.mirror, Seen::default());
         let about: Vec<(u32, bool, u32)> = about
@@ -117,8 +118,8 @@ impl Compiler<'_> {
                 pulls.push(Pull { near, weight: 1 });
             }
         }
-        let (preferred_terms, preferred_anti_terms) =
-            (&class.said.preferred_affinity, &class.said.preferred_anti_affinity);
+        let preferred_terms = &class.said.preferred_affinity;
+        let preferred_anti_terms = &class.said.preferred_anti_affinity;
         let mut weighted = |preferred: &PreferredPod, sign: i32| Pull {
             near: self.near_to(&class.term(&preferred.term)),
             weight: sign * preferred.weight,
@@ -229,7 +230,8 @@ impl Compiler<'_> {
     }
 
     fn hard(&mut self, class: &Class, constraint: &SpreadConstraint, subject: &Subject, keys: &[u32]) -> Hard {
-        let (key, filter) = (self.key(constraint.topology_key), self.filter(class, constraint, keys));
+        let key = self.key(constraint.topology_key);
+        let filter = self.filter(class, constraint, keys);
         let counter = self.counter(subject.clone(), key, filter, false);
         self.cluster.counts.order(&self.cluster.mirror, counter);
         Hard {

@@ -57,7 +57,8 @@ impl Scores {
 
     /// Returns the `NodeResourcesFit` score of a node with the pod on it.
     pub fn fit(&self, demand: &Demand, room: &NodeResources, names: &Names) -> i64 {
-        let (mut sum, mut weights) = (0, 0);
+        let mut sum = 0;
+        let mut weights = 0;
         for weighed in &self.resources {
             let (asked, used, all) = match weighed.what {
                 ResourceKind::Cpu => (demand.scored_cpu, room.scored_cpu, room.allocatable.milli_cpu),
@@ -122,7 +123,9 @@ impl Scores {
 /// Returns how much of a resource the pod requests, how much is in use, and how much there is. An extended resource
 /// that the pod does not request is ignored.
 fn amounts(what: &ResourceKind, demand: &Demand, room: &NodeResources, names: &Names) -> (u64, u64, u64) {
-    let (asked, used, all) = (&demand.requests, &room.requested, &room.allocatable);
+    let asked = &demand.requests;
+    let used = &room.requested;
+    let all = &room.allocatable;
     match what {
         ResourceKind::Cpu => (asked.milli_cpu, used.milli_cpu, all.milli_cpu),
         ResourceKind::Memory => (asked.memory, used.memory, all.memory),
@@ -144,7 +147,8 @@ fn on_shape(shape: &[Point], utilization: i64) -> i64 {
     match after {
         Some(0) => shape[0].score,
         Some(place) => {
-            let (from, to) = (shape[place - 1], shape[place]);
+            let from = shape[place - 1];
+            let to = shape[place];
             from.score
                 + (to.score - from.score) * (utilization - from.utilization) / (to.utilization - from.utilization)
         }

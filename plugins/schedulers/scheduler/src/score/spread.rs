@@ -13,7 +13,10 @@ pub fn ln(number: usize) -> f64 {
     let exponent = usize::BITS - 1 - number.leading_zeros();
     let mantissa = number as f64 / (1_u64 << exponent) as f64;
     let t = (mantissa - 1.0) / (mantissa + 1.0);
-    let (square, mut power, mut sum, mut odd) = (t * t, t, t, 1.0);
+    let square = t * t;
+    let mut power = t;
+    let mut sum = t;
+    let mut odd = 1.0;
     // |t| is at most 1/3, so twenty terms exceed the precision of the mantissa.
     for _ in 0..20 {
         power *= square;
