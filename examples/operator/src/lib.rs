@@ -3,6 +3,7 @@ use sampan_sdk::{
     Value,
     controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
     serde_json::json,
+    views::DeploymentStatus,
 };
 
 const WEBSITES: &str = "websites.example.com";
@@ -39,11 +40,13 @@ impl Controller for Websites {
         let Some(website) = snapshot.get(key).filter(|website| !website.is_deleting()) else {
             return Ok(plan);
         };
+
         for manifest in manifests(&website) {
             plan.apply(snapshot, website.owning(manifest))?;
         }
+
         let deployment = snapshot.get(&Key::new(DEPLOYMENTS, &key.namespace, &key.name));
-        let ready = deployment.and_then(|deployment| deployment.status()["readyReplicas"].as_i64());
+        let ready = deployment.map(|deployment| DeploymentStatus::new(deployment.status()).ready_replicas());
         plan.patch_status(&website, json!({"readyReplicas": ready.unwrap_or(0)}));
         Ok(plan)
     }
@@ -52,8 +55,10 @@ impl Controller for Websites {
 sampan_sdk::export_controller!(Websites);
 
 fn manifests(website: &Object) -> [Value; 3] {
-    let (name, spec) = (website.name(), website.spec());
+    let name = website.name();
+    let spec = website.spec();
     let labels = json!({"example.com/website": name});
+
     let container = json!({
         "name": "web",
         "image": spec["image"],
@@ -65,10 +70,12 @@ fn manifests(website: &Object) -> [Value; 3] {
         "selector": {"matchLabels": labels},
         "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
     }});
+
     let service = json!({"apiVersion": "v1", "kind": "Service", "spec": {
         "selector": labels,
         "ports": [{"port": 80, "targetPort": 8080}],
     }});
+
     let path =
         json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}});
     let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "spec": {

@@ -1,5 +1,8 @@
 //! The plugin `policy-name`.
-use sampan_sdk::admission::{Admission, Description, Request, Rule, Verdict, description, mutated_creations, set_default};
+use sampan_sdk::{
+    admission::{Admission, Description, Request, Rule, Verdict, description, mutated_creations, set_default},
+    views::Deployment,
+};
 
 /// Gives new Deployments the label `team` of their namespace, and refuses those that are left without one.
 #[derive(Default)]
@@ -22,7 +25,8 @@ impl Admission for PolicyName {
     }
 
     fn validate(&self, request: &Request) -> Verdict {
-        if request.object.at(&["metadata", "labels", "team"]).is_null() {
+        let labels = Deployment::new(&request.object).metadata().labels();
+        if !labels.contains_key("team") {
             return Verdict::deny("add the label team to the Deployment or to its namespace");
         }
         Verdict::allow()
