@@ -132,7 +132,7 @@ pub fn write(plan: &mut Plan, gateway: &Object, ports: &BTreeSet<Port>, objects:
 
 /// Returns the metadata of the Service, as a merge patch.
 fn metadata(gateway: &Object, service: Option<&Object>) -> Value {
-    let given = |field| {
+    let given = |field: &str| {
         gateway.spec()["infrastructure"][field]
             .as_object()
             .cloned()
