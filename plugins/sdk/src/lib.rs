@@ -68,7 +68,8 @@ pub mod time;
 mod watched;
 
 pub use config::check_keys;
-pub use json::{items, metadata_of};
+pub use json::items;
 pub use object_views as views;
+pub use object_views::metadata_of;
 pub use pod_model;
 pub use serde_json::{self, Value};

@@ -1,36 +1,32 @@
 //! The fields that objects of all kinds have, for the commands that take any kind.
-use sampan_api::views::{CronJobSpec, DeploymentSpec, Field, JobSpec, Map, ObjectMeta, OwnerReference, Pod};
+use sampan_api::views::{AnyObject, CronJobSpec, DeploymentSpec, Field, JobSpec, Map, OwnerReference};
 use sampan_manifests::doc::text_map;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-// Every kind has these names. A pod stands for all.
-pub const API_VERSION: &str = Pod::API_VERSION.name;
-pub const KIND: &str = Pod::KIND.name;
-pub const METADATA: &str = Pod::METADATA.name;
-pub const SPEC: &str = Pod::SPEC.name;
-pub const STATUS: &str = Pod::STATUS.name;
+pub use sampan_api::views::metadata_of;
+
+pub const API_VERSION: &str = AnyObject::API_VERSION;
+pub const KIND: &str = AnyObject::KIND;
+pub const METADATA: &str = AnyObject::METADATA;
+pub const SPEC: &str = AnyObject::SPEC;
+pub const STATUS: &str = AnyObject::STATUS;
 
 /// The path of the pod template in each workload but a CronJob.
 pub const TEMPLATE_PATH: &[&str] = &[SPEC, DeploymentSpec::TEMPLATE.name];
 pub const CRON_TEMPLATE_PATH: &[&str] = &[SPEC, CronJobSpec::JOB_TEMPLATE.name, SPEC, JobSpec::TEMPLATE.name];
 
 pub fn api_version_of(object: &Value) -> &str {
-    Pod::new(object).api_version()
+    AnyObject::new(object).api_version()
 }
 
 pub fn kind_of(object: &Value) -> &str {
-    Pod::new(object).kind()
-}
-
-pub fn metadata_of(object: &Value) -> ObjectMeta<'_> {
-    Pod::new(object).metadata()
+    AnyObject::new(object).kind()
 }
 
 /// Returns the reference to an object's controller.
 pub fn controller_of(object: &Value) -> Option<OwnerReference<'_>> {
-    let mut owners = metadata_of(object).owner_references().iter();
-    owners.find(|owner| owner.controller() == Some(true))
+    AnyObject::new(object).controller()
 }
 
 /// Removes a field. A value that is no map stays as it is.

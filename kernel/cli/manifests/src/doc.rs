@@ -5,66 +5,13 @@ use sampan_api::{
     plan::POLICY_ANNOTATION,
     pod_model::conditions,
     rpc,
-    views::{Condition, Map, ObjectMeta, OwnerReference, Pod},
+    views::{Map, ObjectMeta},
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-pub use sampan_api::meta::LAST_APPLIED;
+pub use sampan_api::{meta::LAST_APPLIED, views::AnyObject};
 pub use sampan_printers::json::{at, condition, entries, is_true, list, number, plain, text, text_map, texts, typed};
-
-/// The fields that objects of all kinds have in the same places as a pod, also custom ones.
-#[derive(Clone, Copy, Debug)]
-pub struct AnyObject<'a>(Pod<'a>);
-
-impl<'a> AnyObject<'a> {
-    /// The names of the fields, for writes.
-    pub const API_VERSION: &'static str = Pod::API_VERSION.name;
-    pub const KIND: &'static str = Pod::KIND.name;
-    pub const METADATA: &'static str = Pod::METADATA.name;
-    pub const STATUS: &'static str = Pod::STATUS.name;
-
-    pub fn new(value: &'a Value) -> Self {
-        AnyObject(Pod::new(value))
-    }
-
-    pub fn json(self) -> &'a Value {
-        self.0.json()
-    }
-
-    pub fn api_version(self) -> &'a str {
-        self.0.api_version()
-    }
-
-    pub fn kind(self) -> &'a str {
-        self.0.kind()
-    }
-
-    pub fn metadata(self) -> ObjectMeta<'a> {
-        self.0.metadata()
-    }
-
-    /// Returns the time of the creation in RFC 3339, or an empty text.
-    pub fn created(self) -> &'a str {
-        self.metadata().creation_timestamp().unwrap_or_default()
-    }
-
-    /// Returns the owner reference of the object's controller.
-    pub fn controller(self) -> Option<OwnerReference<'a>> {
-        let mut owners = self.metadata().owner_references().iter();
-        owners.find(|owner| owner.controller() == Some(true))
-    }
-
-    /// Returns the status as JSON, since each kind has its own.
-    pub fn status(self) -> &'a Value {
-        self.0.status().json()
-    }
-
-    /// Returns the condition of that type. Its fields are empty if there is none.
-    pub fn condition(self, name: &str) -> Condition<'a> {
-        Condition::new(condition(self.json(), name))
-    }
-}
 
 /// Returns a copy of labels or annotations, as selectors take them.
 pub fn owned_texts<'a>(map: Map<'a, &'a str>) -> BTreeMap<String, String> {

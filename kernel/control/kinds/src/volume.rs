@@ -4,12 +4,12 @@ use sampan_api::{
     ApiError, Key, storage,
     views::{
         Map, ObjectMeta, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeSpec,
-        TypedLocalObjectReference, VolumeDataStatus,
+        TypedLocalObjectReference, VolumeDataStatus, metadata_of,
     },
 };
 use sampan_printers::{
     columns::{Column, or_else, or_none, standard, wide},
-    json::{metadata, plain},
+    json::plain,
 };
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ pub(crate) const MODE: Column = wide("VOLUMEMODE", |o, _| {
         .to_owned()
 });
 pub(crate) const NODE: Column = wide("NODE", |o, _| {
-    or_none(&plain(&metadata(o).labels().json()[storage::NODE_LABEL]))
+    or_none(&plain(&metadata_of(o).labels().json()[storage::NODE_LABEL]))
 });
 
 /// Checks the spec of a claim; `at` is its position in the object.

@@ -1,6 +1,6 @@
 //! Durations and times in kubectl's format: `5s`, `2m3s`, `3d4h`.
-use crate::json::metadata;
 use sampan_api::duration::{DAY, MILLISECOND, take_term};
+use sampan_api::views::metadata_of;
 use serde_json::Value;
 
 /// The current time for ages in the output. Tests can set it.
@@ -24,7 +24,7 @@ impl Moment {
 
     /// Returns the age of an object.
     pub fn age(self, object: &Value) -> String {
-        self.since(metadata(object).creation_timestamp().unwrap_or_default())
+        self.since(metadata_of(object).creation_timestamp().unwrap_or_default())
     }
 
     /// Returns the seconds since a timestamp in RFC 3339, or `None` if it is malformed.

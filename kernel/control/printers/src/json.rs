@@ -3,7 +3,7 @@ use sampan_api::{
     KindInfo,
     json::FieldValue,
     pod_model::conditions,
-    views::{Condition, ObjectMeta, Pod},
+    views::{Condition, Pod},
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -17,11 +17,6 @@ pub fn typed(kind: &KindInfo) -> String {
 }
 
 static NULL: Value = Value::Null;
-
-/// Returns the metadata of an object of any kind.
-pub fn metadata(object: &Value) -> ObjectMeta<'_> {
-    Pod::new(object).metadata()
-}
 
 /// Returns the value at a JSON pointer, or null.
 pub fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {

@@ -30,6 +30,7 @@
 //!
 //! A value of the wrong type reads as absent. Where that would lift a restriction or cause a deletion, make the view with
 //! `checked` in place of `new`.
+mod any_object;
 mod collections;
 mod field;
 mod generated;
@@ -38,6 +39,7 @@ mod macros;
 mod shape;
 mod view;
 
+pub use any_object::{AnyObject, metadata_of};
 pub use collections::{List, Map};
 pub use field::Field;
 pub use generated::*;

@@ -7,8 +7,9 @@ pub use fields::{Chosen, Fields, WHOLE};
 
 use crate::{
     Moment,
-    json::{is_true, metadata, plain},
+    json::{is_true, plain},
 };
+use sampan_api::views::metadata_of;
 use sampan_api::{json::FieldValue, views::LabelSelector};
 use serde_json::Value;
 
@@ -32,10 +33,10 @@ pub const fn wide(name: &'static str, cell: fn(&Value, Moment) -> String) -> Col
     Column { name, wide: true, cell }
 }
 
-pub const NAME: Column = standard("NAME", |o, _| metadata(o).name().to_owned());
+pub const NAME: Column = standard("NAME", |o, _| metadata_of(o).name().to_owned());
 pub const AGE: Column = standard("AGE", |o, now| now.age(o));
 pub const CREATED_AT: Column = standard("CREATED AT", |o, _| {
-    metadata(o).creation_timestamp().unwrap_or_default().to_owned()
+    metadata_of(o).creation_timestamp().unwrap_or_default().to_owned()
 });
 
 /// Maximum number of hosts, endpoints and ports in a cell.
