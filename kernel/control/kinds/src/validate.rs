@@ -30,9 +30,10 @@ pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) 
     let strategy = table::of(&document.kind);
 
     let mut causes = Causes(report.wrong_types);
-    if causes.0.is_empty() {
+    // An update is forgiven the stored object's errors, so one in its status must not hide those of the spec.
+    if causes.0.iter().all(is_in_status) {
         if unknown != FieldValidation::Ignore {
-            causes.0 = report.refused;
+            causes.0.extend(report.refused);
         }
         rules(document, &mut causes);
         (strategy.validate_manifest)(document, &mut causes);
@@ -49,6 +50,10 @@ pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) 
     warnings.extend(report.ignored);
     (strategy.warn)(document, &mut warnings);
     Ok(warnings)
+}
+
+fn is_in_status(cause: &Cause) -> bool {
+    cause.field.split('.').next() == Some("status")
 }
 
 /// As [`request`], for the manifest of a call. It also accepts a manifest that is valid in the form in which it is stored, or
@@ -292,6 +297,22 @@ mod tests {
         manifest(yamlish.to_string().as_bytes())
             .map(|(_, warnings)| warnings)
             .map_err(|e| e.causes)
+    }
+
+    #[test]
+    fn a_wrong_type_in_the_stored_status_excuses_no_new_mistake() {
+        let with_replicas = |replicas: i64| {
+            let mut object = deployment(replicas.into());
+            object["status"] = serde_json::json!({"replicas": "one"});
+            Document::from_value(object).unwrap()
+        };
+
+        assert!(update(&with_replicas(1), &with_replicas(2)).is_ok());
+        let refused = update(&with_replicas(1), &with_replicas(-1)).unwrap_err();
+        assert_eq!(
+            Vec::from_iter(refused.causes.iter().map(|cause| &*cause.field)),
+            ["spec.replicas"]
+        );
     }
 
     fn deployment(replicas: Value) -> Value {
