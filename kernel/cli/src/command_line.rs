@@ -24,21 +24,28 @@ use sampan_shim::template;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
 /// Parses the command line and runs the command.
-pub fn main() -> ExitCode {
+///
+/// # Safety
+/// The process must have one thread, and own no descriptor above 2.
+#[allow(unsafe_code)] // Three of the commands close the descriptors that they inherit, and fork.
+pub unsafe fn main() -> ExitCode {
     let words: Vec<_> = std::env::args_os().collect();
     if let Some(args) = wasm::WasmArgs::of_node(&words) {
         return wasm::run(&args);
     }
     if words.get(1).is_some_and(|word| word == template::COMMAND) {
-        return template::serve(wasm::run_forked);
+        // SAFETY: the caller guarantees the same.
+        return unsafe { template::serve(wasm::run_forked) };
     }
     if words.get(1).is_some_and(|word| word == sampan_keeper::COMMAND) {
-        return sampan_keeper::main(&words[2..], sampan_builtin::HELLO);
+        // SAFETY: the caller guarantees the same.
+        return unsafe { sampan_keeper::main(&words[2..], sampan_builtin::HELLO) };
     }
     if let [_, command, data] = &words[..]
         && command == supervisor::COMMAND
     {
-        return supervisor::run(data.as_ref(), || log(0, true));
+        // SAFETY: the caller guarantees the same.
+        return unsafe { supervisor::run(data.as_ref(), || log(0, true)) };
     }
     let cli = match parse(words) {
         Ok(cli) => cli,

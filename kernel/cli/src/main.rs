@@ -4,7 +4,9 @@ use sampan_cli::allocator::Allocator;
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
+#[allow(unsafe_code)]
 fn main() -> std::process::ExitCode {
     sampan_api::version::set_commit(env!("SAMPAN_COMMIT"));
-    sampan_cli::main()
+    // SAFETY: the process has just begun.
+    unsafe { sampan_cli::main() }
 }

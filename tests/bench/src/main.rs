@@ -167,12 +167,14 @@ struct Args {
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+#[allow(unsafe_code)]
 fn main() -> anyhow::Result<ExitCode> {
     // A node in this process starts its data plane from this binary. That forks, so it must come before the runtime.
     if let [_, command, data] = &Vec::from_iter(std::env::args_os())[..]
         && command == supervisor::COMMAND
     {
-        return Ok(supervisor::run(data.as_ref(), || {}));
+        // SAFETY: the process has just begun.
+        return Ok(unsafe { supervisor::run(data.as_ref(), || {}) });
     }
     run().map(|()| ExitCode::SUCCESS)
 }

@@ -40,8 +40,12 @@ pub fn command(binary: &Path, dir: &Path, cache: &Path) -> io::Result<Command> {
 }
 
 /// Runs a keeper or its template, by the arguments after [`COMMAND`]. `sample` is a trusted HTTP component, with which
-/// spares warm up. The process must have one thread, and own no descriptor above 2.
-pub fn main(args: &[OsString], sample: &[u8]) -> ExitCode {
+/// spares warm up.
+///
+/// # Safety
+/// The process must have one thread, and own no descriptor above 2.
+#[allow(unsafe_code)] // Keepers close the descriptors that they inherit, and their template forks.
+pub unsafe fn main(args: &[OsString], sample: &[u8]) -> ExitCode {
     let ended = match args {
         [role, dir, cache] if role == "run" => match server::Server::begin(dir.as_ref(), cache.into()) {
             Ok(server) => server.serve(),

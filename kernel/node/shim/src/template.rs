@@ -85,9 +85,12 @@ pub fn request(socket: impl AsFd, dir: &Path, input: BorrowedFd<'_>, output: Own
 }
 
 /// Runs a template. Returns in it when the agent has ended, and in each shim when that has. `main` is called in place of
-/// executing this binary. The process must have one thread, and own no descriptor above 2.
-pub fn serve(main: Main) -> ExitCode {
-    // SAFETY: the binary calls this function before it opens anything.
+/// executing this binary.
+///
+/// # Safety
+/// The process must have one thread, and own no descriptor above 2.
+pub unsafe fn serve(main: Main) -> ExitCode {
+    // SAFETY: the caller guarantees that these descriptors have no owner.
     let _ = unsafe { sys::close_from(3) };
     let _ = setsid();
     title::Title::open().set(&["sampan", COMMAND]);
@@ -102,7 +105,7 @@ pub fn serve(main: Main) -> ExitCode {
                 return ExitCode::FAILURE;
             }
         };
-        // SAFETY: the binary calls this function before it starts a thread, and the template starts none.
+        // SAFETY: the caller guarantees one thread, and the template starts none.
         match unsafe { sys::fork() } {
             Ok(Forked::Parent(_)) => {}
             Ok(Forked::Child) => return become_shim(request, main),

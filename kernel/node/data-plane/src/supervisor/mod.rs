@@ -105,10 +105,12 @@ struct Supervisor {
     kept_logs: VecDeque<Frame>,
 }
 
-/// Runs the supervisor of a node's directory, or a worker that it has forked. The process must have one thread, and own no
-/// descriptor above 2. `start_log` makes a worker log to its standard error.
-pub fn run(data: &Path, start_log: fn()) -> ExitCode {
-    // SAFETY: the binary calls this function before it opens anything.
+/// Runs the supervisor of a node's directory, or a worker that it has forked. `start_log` makes a worker log to its standard error.
+///
+/// # Safety
+/// The process must have one thread, and own no descriptor above 2.
+pub unsafe fn run(data: &Path, start_log: fn()) -> ExitCode {
+    // SAFETY: the caller guarantees that no descriptor above 2 has an owner.
     unsafe { process::detach() };
     let supervisor = rustix::process::getpid();
     let forked = Supervisor::new(data).map(Supervisor::supervise);
