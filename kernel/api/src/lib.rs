@@ -25,6 +25,7 @@ pub mod local_call;
 pub mod local_watch;
 pub mod log_filter;
 pub mod meta;
+pub mod network_settings;
 pub mod object;
 pub mod plan;
 pub mod plugin;

@@ -137,7 +137,9 @@ pub fn without_purpose(files: &[(PathBuf, String)]) -> Vec<String> {
 pub fn too_long(files: &[(PathBuf, String)]) -> Vec<String> {
     let length = |text: &str| text.lines().count();
     let is_generated = |text: &str| text.starts_with("//! Generated from");
-    let over = files.iter().filter(|(_, text)| length(text) > MAX_LINES && !is_generated(text));
+    let over = files
+        .iter()
+        .filter(|(_, text)| length(text) > MAX_LINES && !is_generated(text));
     over.map(|(path, text)| format!("{}: {} lines", path.display(), length(text)))
         .collect()
 }

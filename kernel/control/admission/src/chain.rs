@@ -83,11 +83,10 @@ impl Chain<'_> {
         checked: Result<(), ApiError>,
         check: &(dyn Fn(&mut Document) -> Result<(), ApiError> + Sync),
     ) -> Result<Vec<String>, ApiError> {
-        let pods = &self.admission.configurations.new_pods;
         // Pod Security needs none of the added fields.
         let completes_pod = new_pods::creates_pod(request) && self.is_configured_for(request);
         if completes_pod {
-            pods.complete(request, next, self.state);
+            new_pods::complete(request, next, self.state);
         }
         let mut review = Review::new(&self.admission.converters, self.state, request, Some(next.to_object()));
         // An invalid object goes on, since a mutation may supply what it lacks.
@@ -109,7 +108,7 @@ impl Chain<'_> {
                 }
                 check(next)?;
                 if completes_pod {
-                    pods.complete(request, next, self.state);
+                    new_pods::complete(request, next, self.state);
                 }
             }
             _ => checked?,

@@ -4,7 +4,6 @@ use super::{
     causes::Causes,
     matching::ALL,
     mutating_policies::Mutations,
-    new_pods::NewPods,
     pod_security,
     policies::{Binding, BoundPolicy, Policy},
     request::Request,
@@ -98,7 +97,6 @@ pub struct ConfigurationCache {
     mutating_bindings: Compiled<Binding>,
     validating_bindings: Compiled<Binding>,
     last: Mutex<Option<Marked>>,
-    pub(super) new_pods: NewPods,
     /// The real state, if the cache is that of a fork.
     forked_from: Option<Snapshot>,
 }

@@ -32,6 +32,7 @@ mod webhooks;
 
 pub use chain::{Admission, Chain};
 pub use configuration::{ConfigurationCache, check};
+pub use new_pods::eviction_seconds_of_plugin;
 pub use plans::Author;
 pub use plugin_audit::PluginAudit;
 pub use plugins::{AdmissionPlugins, POD_SECURITY_SLOT};

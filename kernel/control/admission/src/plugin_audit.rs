@@ -1,6 +1,6 @@
 //! `plugin audit`: shows a plugin the objects of one state as if they were created, and collects its objections.
 use super::{
-    new_pods::{self, NewPods},
+    new_pods,
     plugin_context::context,
     plugins::{POD_SECURITY_SLOT, change, input, wants},
     pod_security,
@@ -46,7 +46,6 @@ pub struct PluginAudit {
     instance: Option<AdmissionPlugin>,
     state: Snapshot,
     converters: Converters,
-    new_pods: NewPods,
     objects: std::vec::IntoIter<(Key, Arc<Object>)>,
     /// The numbers so far, without findings. `None` after the last piece.
     progress: Option<PluginAuditPiece>,
@@ -86,7 +85,6 @@ impl PluginAudit {
             instance: None,
             state,
             converters,
-            new_pods: NewPods::default(),
             objects: objects.into_iter(),
             findings: 0,
             failures: 0,
@@ -120,7 +118,7 @@ impl PluginAudit {
         let request = Request::create(&AUDITOR, key, true);
         let mut document = Document::from(object);
         if new_pods::creates_pod(&request) {
-            self.new_pods.complete(&request, &mut document, &self.state);
+            new_pods::complete(&request, &mut document, &self.state);
         }
         let mut review = Review::new(&self.converters, &self.state, &request, Some(document.into_object())).untimed();
         let instance = self

@@ -78,6 +78,8 @@ pub struct AgentConfig {
     pub ingress_settings: IngressSettings,
     /// The limits that the cluster sets for Ingresses. The agent updates them, and clones share them.
     pub ingress_limits: watch::Sender<IngressLimits>,
+    /// The networks on which the cluster allows direct routes; none until a server has named them.
+    pub trusted_networks: watch::Sender<Vec<String>>,
     pub registration: Registration,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
     pub metrics: Option<SocketAddr>,
@@ -147,6 +149,7 @@ impl AgentConfig {
             ingress: IngressAddresses::default(),
             ingress_settings: IngressSettings::default(),
             ingress_limits: watch::Sender::default(),
+            trusted_networks: watch::Sender::default(),
             registration: Registration::default(),
             metrics: None,
             tracer: sampan_traces::Tracer::default(),
@@ -225,6 +228,7 @@ impl AgentConfig {
             ingress: self.ingress.clone(),
             ingress_ranges: self.ingress_settings.ranges.clone(),
             ingress_limits: self.ingress_limits.subscribe(),
+            trusted_networks: self.trusted_networks.subscribe(),
             is_rootless: self.rootless,
             ingress_settings: self.ingress_settings.clone(),
             stores_secrets: self.stores_secrets,

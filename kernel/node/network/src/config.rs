@@ -34,6 +34,8 @@ pub struct NetworkConfig {
     pub ingress_ranges: Vec<IpNet>,
     /// The limits that the cluster sets for Ingresses.
     pub ingress_limits: watch::Receiver<IngressLimits>,
+    /// The networks on which the cluster allows direct routes.
+    pub trusted_networks: watch::Receiver<Vec<String>>,
     /// Only the ingress runs, for pods at addresses of the loopback.
     pub is_rootless: bool,
     pub ingress_settings: IngressSettings,

@@ -183,6 +183,10 @@ impl PreparedNetwork {
             ipam: ipam.clone(),
             dns_names,
         };
+        let mut trusted_networks = config.trusted_networks.clone();
+        // The controller begins without any, so it also gets the present ones.
+        trusted_networks.mark_changed();
+        forward_changes(trusted_networks, ControllerEvent::TrustedNetworks, inputs.clone());
         forward_changes(config.ingress_limits.clone(), ControllerEvent::Limits, inputs.clone());
         let controller = parts.assemble(self.host_network, informers, (inputs.clone(), receiver));
         forward_changes(node_address.changes(), ControllerEvent::Moved, inputs.clone());
@@ -268,14 +272,14 @@ fn forward_assignments(host: &Arc<PluginHost>, config: &NetworkConfig, inputs: S
 }
 
 /// Forwards the changes of a value to the network controller.
-fn forward_changes<T: Copy + Send + Sync + 'static>(
+fn forward_changes<T: Clone + Send + Sync + 'static>(
     mut value: watch::Receiver<T>,
     event: fn(T) -> ControllerEvent,
     inputs: Sender<ControllerEvent>,
 ) {
     spawn_loop(async move {
         while value.changed().await.is_ok() {
-            let next = *value.borrow_and_update();
+            let next = value.borrow_and_update().clone();
             if inputs.send(event(next)).is_err() {
                 return;
             }

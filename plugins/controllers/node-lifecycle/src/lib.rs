@@ -164,7 +164,10 @@ fn evict_due_pods(plan: &mut Plan, node: &Key, taints: &[Taint<'_>], snapshot: &
 fn eviction_seconds(snapshot: &dyn Snapshot) -> u64 {
     let stored = snapshot.get(&Key::new(EVICTION_CONFIGURATIONS, "", "default"));
     let json = stored.map(|stored| stored.json).unwrap_or_default();
-    EvictionConfiguration::new(&json).eviction_seconds().max(0).cast_unsigned()
+    EvictionConfiguration::new(&json)
+        .eviction_seconds()
+        .max(0)
+        .cast_unsigned()
 }
 
 /// Marks the pods of an unready node as not ready, so that they receive no connections. The node agent corrects this
@@ -209,7 +212,10 @@ fn evict(plan: &mut Plan, pod: &Object, is_node_unready: bool, now_ms: u64) {
     let unready = is_node_unready.then(|| unready_status(pod, now_ms));
     let status = unready.as_ref().unwrap_or(pod.status());
     let message = "Taint manager: deleting due to NoExecute taint";
-    plan.patch_status(pod, disrupted(status, "DeletionByTaintManager", message, now_ms).build());
+    plan.patch_status(
+        pod,
+        disrupted(status, "DeletionByTaintManager", message, now_ms).build(),
+    );
 
     plan.delete(pod);
 }
@@ -265,7 +271,11 @@ fn evicted_at(pod: &Object, taints: &[Taint<'_>], default_seconds: u64) -> Optio
     let until = |taint: Taint<'_>| {
         let matching = tolerations.iter().filter(|one| tolerates(one.json(), taint.json()));
         let seconds = match matching.clone().next() {
-            Some(_) => matching.filter_map(|one| one.toleration_seconds()).min()?.max(0).cast_unsigned(),
+            Some(_) => matching
+                .filter_map(|one| one.toleration_seconds())
+                .min()?
+                .max(0)
+                .cast_unsigned(),
             None if is_about_readiness(taint) => default_seconds,
             None => 0,
         };

@@ -1,6 +1,9 @@
 //! Golden cases, and clusters whose nodes fall silent and return.
 use super::*;
-use sampan_sdk::{controller::{FakeSnapshot, Operation}, serde_json::json};
+use sampan_sdk::{
+    controller::{FakeSnapshot, Operation},
+    serde_json::json,
+};
 use std::collections::BTreeMap;
 
 /// Nodes with one pod each, and a work queue as the kernel has it.

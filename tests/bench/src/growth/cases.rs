@@ -132,7 +132,14 @@ mod tests {
         let cases = all().unwrap();
         // A Member is a running server.
         let is_stored = |kind: &&KindInfo| kind.verbs().contains(&"delete") && kind.kind != "Member";
-        let has_many = |kind: &&KindInfo| !["PodSecurityConfiguration", "NetworkConfiguration", "EvictionConfiguration"].contains(&kind.kind);
+        let has_many = |kind: &&KindInfo| {
+            ![
+                "PodSecurityConfiguration",
+                "NetworkConfiguration",
+                "EvictionConfiguration",
+            ]
+            .contains(&kind.kind)
+        };
         for kind in kinds::all().iter().filter(is_stored).filter(has_many) {
             assert!(cases.iter().any(|case| case.is_of(Some(kind))), "{}", kind.kind);
         }

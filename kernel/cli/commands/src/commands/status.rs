@@ -5,7 +5,11 @@ use crate::commands::version::print;
 use anyhow::Result;
 use clap::Args;
 use direct_routes::DirectRoutes;
-use sampan_api::{plugin, rpc, time::Timestamp};
+use sampan_api::{
+    ingress_limits, plugin, rpc,
+    time::Timestamp,
+    views::{NetworkConfiguration, Node},
+};
 use sampan_health::{self as problems, Report};
 use sampan_manifests::doc::{Doc, is_true};
 use sampan_output::{
@@ -76,8 +80,9 @@ impl Overview {
         let found = session.status().await?;
         let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
 
-        let mut direct = DirectRoutes::default();
-        let widening = widening_plugins(session, &mut direct).await?;
+        let configuration = network_configuration(session).await.unwrap_or_default();
+        let mut direct = DirectRoutes::new(NetworkConfiguration::new(&configuration));
+        let widening = widening_plugins(session).await?;
         let (ready, nodes) = count_nodes(session, &mut direct).await?;
 
         let namespace = session.namespace_given.then_some(session.namespace.as_str());
@@ -160,14 +165,20 @@ fn stale_list(resource: &str) -> rpc::ListRequest {
     }
 }
 
-/// Returns the name and the warning of each plugin that widens what nodes may read, and gives `direct` the trusted networks.
-async fn widening_plugins(session: &Session, direct: &mut DirectRoutes) -> Result<Vec<(String, String)>> {
+/// Returns the NetworkConfiguration, if there is one that the user may read. It only explains why a node has no direct routes.
+async fn network_configuration(session: &Session) -> Option<Value> {
+    let mut pages = session.pages(stale_list(ingress_limits::RESOURCE)).await.ok()?;
+    let page = pages.next().await.ok()??;
+    Some(Doc::from_message(page.objects.first()?).ok()?.value)
+}
+
+/// Returns the name and the warning of each plugin that widens what nodes may read.
+async fn widening_plugins(session: &Session) -> Result<Vec<(String, String)>> {
     let mut pages = session.pages(stale_list(plugin::RESOURCE)).await?;
     let mut names = Vec::new();
     while let Some(page) = pages.next().await? {
         for listed in &page.objects {
             let object = listed.object()?;
-            direct.add_plugin(&object.field_value("spec"));
             let warning = plugin::node_reads::warning(&object).filter(|_| !plugin::node_reads::of(&object).is_empty());
             names.extend(warning.map(|warning| (object.metadata.name, warning)));
         }
@@ -184,7 +195,7 @@ async fn count_nodes(session: &Session, direct: &mut DirectRoutes) -> Result<(us
         for node in &page.objects {
             let node = Doc::from_message(node)?;
             ready += usize::from(is_true(&node.value, "Ready"));
-            direct.add_node(&node.value);
+            direct.add_node(Node::new(&node.value));
         }
         all += page.objects.len();
     }

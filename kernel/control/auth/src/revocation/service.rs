@@ -8,8 +8,8 @@ use crate::{
 };
 use futures::{StreamExt, stream};
 use sampan_api::{
-    ApiError,
-    ingress_limits::{self, IngressLimits},
+    ApiError, ingress_limits,
+    network_settings::NetworkSettings,
     rpc::{self, revoke_request::Target},
 };
 use sampan_replica::{ReplicaHandle, peers};
@@ -38,19 +38,19 @@ pub struct TrustService {
     pub serving: CancellationToken,
     /// Notified by [`TrustService::follow_cluster_object`].
     pub cluster_object: watch::Sender<()>,
-    /// Reads the limits that agents get.
-    pub ingress_limits: fn(&Snapshot) -> IngressLimits,
+    /// Reads the settings that agents get.
+    pub network_settings: fn(&Snapshot) -> NetworkSettings,
 }
 
 impl TrustService {
-    /// Tells the streams of each new key of tokens, and of changed limits. They do not follow the Cluster object themselves,
+    /// Tells the streams of each new key of tokens, and of changed settings. They do not follow the Cluster object themselves,
     /// since each join changes it.
     pub async fn follow_cluster_object(self) {
         let following = async {
             let mut known = None;
             loop {
                 let state = self.replica.snapshot();
-                let next = Some((signing_id(&state), (self.ingress_limits)(&state)));
+                let next = Some((signing_id(&state), (self.network_settings)(&state)));
                 if known != next {
                     known = next;
                     self.cluster_object.send_replace(());
@@ -162,14 +162,17 @@ impl TrustService {
         };
         let in_force = self.credentials.revocations().borrow().clone();
         let state = self.replica.snapshot();
+        let network = (self.network_settings)(&state);
+
         rpc::TrustUpdate {
             ca_pem: self.credentials.authority_pem(),
             revocations: in_force.all().iter().map(message).collect(),
             signed_revocations: restored::sign(&self.authority, &self.cluster, in_force.all()),
             token_key: signing_id(&state),
             kept_defaults: Some(rpc::KeptDefaults {
-                names: (self.ingress_limits)(&state).names(),
+                names: network.ingress_limits.names(),
             }),
+            trusted_networks: network.trusted_networks,
         }
     }
 }

@@ -1,14 +1,10 @@
 //! The NetworkConfiguration: settings of the network that hold on all nodes, also on those that join later.
 use crate::{Causes, Document, Strategy, singleton};
 use sampan_api::{
-    Key, Object,
-    ingress_limits::{IngressLimits, RESOURCE},
-    pod_model::cidr,
-    views::NetworkConfiguration,
+    Key, ingress_limits::RESOURCE, network_settings::NetworkSettings, pod_model::cidr, views::NetworkConfiguration,
 };
 use sampan_printers::columns::{AGE, NAME, standard};
 use sampan_state::Snapshot;
-use serde_json::Value;
 
 pub(crate) const CONFIGURATION: Strategy = Strategy {
     kinds: &["NetworkConfiguration"],
@@ -29,43 +25,10 @@ pub(crate) const CONFIGURATION: Strategy = Strategy {
     ..Strategy::DEFAULT
 };
 
-/// What the servers tell each agent of the configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NetworkSettings {
-    pub ingress_limits: IngressLimits,
-    pub trusted_networks: Vec<String>,
-}
-
-impl NetworkSettings {
-    /// Reads the stored configuration.
-    pub fn of(state: &Snapshot) -> Self {
-        let stored = state.get(&key()).map_or(Value::Null, |stored| stored.to_value());
-        let configuration = NetworkConfiguration::new(&stored);
-
-        let ingress_limits = IngressLimits {
-            has_only_node_address: configuration.ingress_addresses() == NetworkConfiguration::INGRESS_ADDRESSES_NODE,
-            has_only_cluster_backends: configuration.ingress_backends() == NetworkConfiguration::INGRESS_BACKENDS_CLUSTER,
-        };
-        NetworkSettings {
-            ingress_limits,
-            trusted_networks: configuration.trusted_networks().iter().map(str::to_owned).collect(),
-        }
-    }
-
-    /// Sets the fields of a configuration that differ from their defaults.
-    pub fn write(&self, configuration: &mut Object) {
-        if self.ingress_limits.has_only_node_address {
-            let field = NetworkConfiguration::INGRESS_ADDRESSES;
-            configuration.set_field(field.name, NetworkConfiguration::INGRESS_ADDRESSES_NODE);
-        }
-        if self.ingress_limits.has_only_cluster_backends {
-            let field = NetworkConfiguration::INGRESS_BACKENDS;
-            configuration.set_field(field.name, NetworkConfiguration::INGRESS_BACKENDS_CLUSTER);
-        }
-        if !self.trusted_networks.is_empty() {
-            configuration.set_field(NetworkConfiguration::TRUSTED_NETWORKS.name, &self.trusted_networks);
-        }
-    }
+/// Returns the settings of the stored configuration.
+pub fn settings(state: &Snapshot) -> NetworkSettings {
+    let stored = state.get(&key()).map(|stored| stored.to_value());
+    NetworkSettings::of(NetworkConfiguration::new(&stored.unwrap_or_default()))
 }
 
 /// Returns the key of the one configuration.
@@ -96,12 +59,19 @@ mod tests {
         let refusal = |networks: Value| {
             let object = json!({"apiVersion": "sampan.dev/v1", "kind": "NetworkConfiguration",
                 "metadata": {"name": "default"}, "trustedNetworks": networks});
-            manifest(object.to_string().as_bytes()).err().map(|error| error.to_string())
+            manifest(object.to_string().as_bytes())
+                .err()
+                .map(|error| error.to_string())
         };
 
         assert_eq!(refusal(json!(["192.168.1.0/24", "10.0.0.0/8"])), None);
         assert!(refusal(json!(["192.168.1.7/24"])).unwrap().contains("192.168.1.0/24?"));
-        for wrong in [json!(["fd00::/64"]), json!(["192.168.1.0"]), json!([7]), json!("10.0.0.0/8")] {
+        for wrong in [
+            json!(["fd00::/64"]),
+            json!(["192.168.1.0"]),
+            json!([7]),
+            json!("10.0.0.0/8"),
+        ] {
             assert!(refusal(wrong).unwrap().contains("trustedNetworks"));
         }
     }

@@ -5,27 +5,28 @@ use crate::new_object;
 use sampan_admission::eviction_seconds_of_plugin;
 use sampan_api::{
     ApiError, Operation, Write,
+    network_settings::NetworkSettings,
     plugin::{Mode, World},
     pod_model::cidr,
     views::EvictionConfiguration,
 };
-use sampan_kinds::{
-    eviction_configuration,
-    network_configuration::{self, NetworkSettings},
-};
+use sampan_kinds::{eviction_configuration, network_configuration};
 use sampan_plugin_host::modes::SlotPlugin;
 use sampan_state::{Snapshot, features};
 
 /// Returns the settings of the network, before and after the migration.
 pub fn network(state: &Snapshot) -> NetworkSettings {
     if features::in_force(state) >= eviction_configuration::LEVEL {
-        return NetworkSettings::of(state);
+        return network_configuration::settings(state);
     }
 
     let plugins = SlotPlugin::all(state, World::Network, "routes");
     let active = plugins.iter().find(|plugin| plugin.spec.mode == Mode::Active);
     let listed = active.and_then(|plugin| plugin.spec.config["trustedNetworks"].as_array());
-    let networks = listed.into_iter().flatten().filter_map(|text| cidr::parse_strict(text.as_str()?));
+    let networks = listed
+        .into_iter()
+        .flatten()
+        .filter_map(|text| cidr::parse_strict(text.as_str()?));
     let networks = networks.filter(|network| network.addr().is_ipv4());
     NetworkSettings {
         ingress_limits: kept_defaults::ingress_limits(state),
@@ -52,4 +53,3 @@ pub(super) fn writes(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
     }
     Ok(writes)
 }
-

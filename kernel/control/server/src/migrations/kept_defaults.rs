@@ -1,6 +1,7 @@
 //! Up to level 13, a cluster could keep defaults of earlier versions. Level 14 has one behaviour.
 //!
-//! The two defaults that closed the network become [settings](super::cluster_settings). The end of two others widens access, and gets a warning.
+//! The two defaults that closed the network become [settings](super::cluster_settings). The end of two others widens access,
+//! and gets a warning.
 use crate::new_object;
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Write, ingress_limits::IngressLimits, time::Timestamp,

@@ -77,7 +77,10 @@ mod tests {
         };
         let config = json!({"nodeEvictionRate": 1, "nodeEvictionRat": 20, "evictionSeconds": 10, "x": {}});
         let found = corrected("node-lifecycle", config).unwrap();
-        assert_eq!(found.patch, json!({"nodeEvictionRat": null, "evictionSeconds": null, "x": null}));
+        assert_eq!(
+            found.patch,
+            json!({"nodeEvictionRat": null, "evictionSeconds": null, "x": null})
+        );
         let words = "unknown key \"nodeEvictionRat\": did you mean \"nodeEvictionRate\"? (its value was 20)";
         assert!(found.message.contains(words), "{}", found.message);
         assert_eq!(corrected("load-balancer", json!([7])).unwrap().patch, json!({}));

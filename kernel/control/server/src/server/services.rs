@@ -282,7 +282,7 @@ impl Parts<'_> {
             credentials: self.certificate.credentials.clone(),
             serving: self.lifecycle.serving.clone(),
             cluster_object: Default::default(),
-            ingress_limits: crate::migrations::kept_defaults::ingress_limits,
+            network_settings: crate::migrations::cluster_settings::network,
         }
     }
 

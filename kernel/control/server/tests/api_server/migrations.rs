@@ -70,17 +70,35 @@ async fn settings_move_from_the_active_plugins_to_the_cluster() {
     let mut server = TestServer::start_as(|dir| of_0_5(config(dir))).await;
     let networks = json!({"trustedNetworks": ["192.0.2.0/24"]});
     for (name, world, slot, mode, config) in [
-        ("a-standby", "network", "routes", "Standby", json!({"trustedNetworks": ["10.0.0.0/8"]})),
+        (
+            "a-standby",
+            "network",
+            "routes",
+            "Standby",
+            json!({"trustedNetworks": ["10.0.0.0/8"]}),
+        ),
         ("routes", "network", "routes", "Active", networks),
-        ("nodes", "controller", "node-lifecycle", "Active", json!({"evictionSeconds": 3600})),
+        (
+            "nodes",
+            "controller",
+            "node-lifecycle",
+            "Active",
+            json!({"evictionSeconds": 3600}),
+        ),
     ] {
-        let digest = server.server().replica().put_blob(name.as_bytes().into()).await.unwrap();
+        let digest = server
+            .server()
+            .replica()
+            .put_blob(name.as_bytes().into())
+            .await
+            .unwrap();
         let object = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": name},
             "spec": {"world": world, "slot": slot, "mode": mode, "digest": digest, "config": config}});
         let object = sampan_api::Object::from_value(&object).unwrap();
         commit(&server, object.key().unwrap(), Operation::Create(object)).await;
     }
-    let trusted = async |updates: &mut Streaming<rpc::TrustUpdate>| updates.message().await.unwrap().unwrap().trusted_networks;
+    let trusted =
+        async |updates: &mut Streaming<rpc::TrustUpdate>| updates.message().await.unwrap().unwrap().trusted_networks;
     assert_eq!(trusted(&mut follow(&server).await).await, ["192.0.2.0/24"]);
 
     server.restart().await.unwrap();
@@ -91,7 +109,12 @@ async fn settings_move_from_the_active_plugins_to_the_cluster() {
     assert_eq!(trusted(&mut updates).await, ["192.0.2.0/24"]);
 
     // The plugin still has its key, which no longer counts.
-    commit(&server, sampan_kinds::network_configuration::key(), Operation::Delete(Default::default())).await;
+    commit(
+        &server,
+        sampan_kinds::network_configuration::key(),
+        Operation::Delete(Default::default()),
+    )
+    .await;
     while !trusted(&mut updates).await.is_empty() {}
     server.stop().await;
 }

@@ -3,14 +3,15 @@ use super::NetworkController;
 use crate::{direct::trusted_networks, trace::TraceStep};
 
 impl NetworkController {
-    pub(super) fn follow_trust(&mut self) {
-        if !self.direct_routes.is_trusted(&trusted_networks(&self.assignments)) {
+    pub(super) fn set_trusted_networks(&mut self, listed: &[String]) {
+        self.trusted_networks = trusted_networks(listed);
+        if !self.direct_routes.is_trusted(&self.trusted_networks) {
             self.find_trusted_links();
         }
     }
 
     pub(super) fn find_trusted_links(&mut self) {
-        let trusted = trusted_networks(&self.assignments);
+        let trusted = self.trusted_networks.clone();
         let interfaces = self.direct_routes.set_links(trusted, &self.machine.networks);
         self.host_network.set_direct_interfaces(interfaces);
     }

@@ -104,6 +104,8 @@ pub enum ControllerEvent {
     MachineAddresses,
     /// The cluster sets these limits for Ingresses now.
     Limits(IngressLimits),
+    /// The cluster allows direct routes on these networks now.
+    TrustedNetworks(Vec<String>),
     /// Another program may have changed this part of the network.
     Tampered(Suspect),
     /// Other nodes must take the announced addresses. The sender learns whether there are any.
@@ -126,6 +128,7 @@ pub type Inspection = Box<dyn FnOnce(&NetworkController) + Send>;
 pub struct NetworkController {
     pub me: Identity,
     pub ingress_limits: IngressLimits,
+    pub trusted_networks: Vec<ipnet::Ipv4Net>,
     /// The ranges of all pods of the cluster.
     pub cluster: Vec<Range>,
     pub inputs: Receiver<ControllerEvent>,
@@ -210,7 +213,6 @@ impl NetworkController {
             ControllerEvent::Plugin(PluginEvent::Assigned(assignments)) => {
                 self.assignments = assignments;
                 self.filter_plugins.stale = true;
-                self.follow_trust();
             }
             ControllerEvent::Plugin(PluginEvent::Whole(resource)) => self.objects.set_partial(&resource, false),
             ControllerEvent::Plugin(PluginEvent::AwaitsPeers(awaits)) => self.isolation.set_awaits_peers(awaits),
@@ -239,6 +241,7 @@ impl NetworkController {
                 self.find_trusted_links();
                 self.follow_addresses();
             }
+            ControllerEvent::TrustedNetworks(listed) => self.set_trusted_networks(&listed),
             ControllerEvent::Limits(limits) => self.set_ingress_limits(limits),
             ControllerEvent::Tampered(Suspect::Pods) => self.host_network.repair(Suspect::Pods),
             ControllerEvent::Tampered(part) => self.tampering.suspect(part),

@@ -75,6 +75,7 @@ impl ControllerParts<'_> {
 
         NetworkController {
             me: identity(config, self.range),
+            trusted_networks: Vec::new(),
             ingress_limits: *config.ingress_limits.borrow(),
             inherits,
             cluster: ranges_of(config.ranges.pods),

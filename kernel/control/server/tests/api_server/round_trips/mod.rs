@@ -206,7 +206,14 @@ async fn random_objects_of_all_kinds_are_readable_and_written_back_unchanged() {
         .iter()
         .filter(is_stored)
         // They cannot have an object for each seed.
-        .filter(|kind| !["PodSecurityConfiguration", "NetworkConfiguration", "EvictionConfiguration"].contains(&kind.kind))
+        .filter(|kind| {
+            ![
+                "PodSecurityConfiguration",
+                "NetworkConfiguration",
+                "EvictionConfiguration",
+            ]
+            .contains(&kind.kind)
+        })
         .filter(|kind| !OF_SERVERS.contains(&kind.kind))
     {
         for seed in 1..=rounds() {

@@ -82,6 +82,7 @@ async fn follow(node: &Node, signed: &watch::Sender<String>) -> Result<(), ApiEr
 fn apply(node: &Node, update: rpc::TrustUpdate) {
     let limits = update.kept_defaults.unwrap_or_default().names;
     ingress_limits::set(&node.config, IngressLimits::of_names(&limits));
+    node.config.trusted_networks.send_replace(update.trusted_networks);
 
     let revocations = update.revocations.into_iter().map(|one| Revocation {
         user: one.user,
