@@ -1,4 +1,4 @@
-//! What the agent of a real machine checks and opens at its start.
+//! Checks the machine, and opens its sockets and writers, at the start of a real agent.
 use super::error::StartError;
 use crate::{
     config::AgentConfig,

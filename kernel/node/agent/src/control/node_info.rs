@@ -1,4 +1,4 @@
-//! What the agent knows of its node, and the spec and the status that follow from it.
+//! The agent's facts about its node, and the spec and the status that follow from them.
 use super::{
     known_servers::KnownServers,
     machine::{self, Machine, address},

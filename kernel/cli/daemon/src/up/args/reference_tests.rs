@@ -64,7 +64,7 @@ fn row(flag: &Arg) -> String {
 
 /// Returns the table of each heading of the help.
 fn tables() -> BTreeMap<String, String> {
-    let command = UpArgs::augment_args(Command::new("up"));
+    let command = UpArgs::augment_args(Command::default());
     let mut tables = BTreeMap::<String, String>::new();
     for flag in command.get_arguments().filter(|flag| !flag.is_hide_set()) {
         let heading = flag.get_help_heading().unwrap().to_owned();
