@@ -5,7 +5,7 @@ use sampan_api::{
     plan::POLICY_ANNOTATION,
     pod_model::conditions,
     rpc,
-    views::{Map, ObjectMeta},
+    views::{Map, ObjectMeta, OwnerReference, Pod},
 };
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -66,8 +66,8 @@ impl Body for Validations {
             "spec.auditAnnotations",
             spec.audit_annotations.iter().map(|annotation| &annotation.key),
         );
+
         let mut rules = Vec::new();
-        let mut annotations = Vec::new();
         for (at, spec) in spec.validations.iter().enumerate() {
             let field = |name: &str| format!("spec.validations[{at}].{name}");
             causes.optional_one_of(
@@ -80,6 +80,7 @@ impl Body for Validations {
                 &field("message"),
                 "must not contain line breaks",
             );
+
             let computed = Some(&spec.message_expression).filter(|source| !source.is_empty());
             rules.push(Validation {
                 rule: Program::new(
@@ -104,6 +105,8 @@ impl Body for Validations {
                 },
             });
         }
+
+        let mut annotations = Vec::new();
         for (at, spec) in spec.audit_annotations.into_iter().enumerate() {
             let source = &spec.value_expression;
             let field = format!("spec.auditAnnotations[{at}].valueExpression");

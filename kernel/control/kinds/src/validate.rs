@@ -40,8 +40,11 @@ pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) 
         constraints::check(document, Scope::Manifest, &mut causes);
     }
     // The rules of a kind have the more precise messages.
-    if causes.0.is_empty() {
-        go_types::check(document, &mut causes);
+    if causes.0.iter().all(is_in_status) {
+        let mut of_go = Causes::default();
+        go_types::check(document, &mut of_go);
+        of_go.0.retain(|cause| causes.0.is_empty() || !is_in_status(cause));
+        causes.0.extend(of_go.0);
     }
     causes.0.extend(report.failing_open);
     causes.conclude(document)?;

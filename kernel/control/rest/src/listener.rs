@@ -69,16 +69,21 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
     let shown = session.peer_certificates().and_then(<[_]>::first);
     let certificate = shown.map(|certificate| ClientCertificate(Arc::new(certificate.clone())));
     let client = Arc::new(Client::new(certificate.is_some()));
+
     let of_requests = client.clone();
     let service = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
         streams::take_protocol_token(request.headers_mut());
         let uri = request.uri().clone();
         let encoding = Encoding::of(request.headers());
+
         let mut api = Backend::new(config.services.clone(), certificate.clone(), request.headers());
         let target = request.uri().path_and_query().map_or("", |target| target.as_str());
         let rest = Arc::new(RestRequest::new(request.method().as_str(), target));
         let span = config.is_traced.then(SharedSpan::default);
-        (api.peer, api.request, api.span) = (peer, Some(rest.clone()), span.clone());
+        api.peer = peer;
+        api.request = Some(rest.clone());
+        api.span = span.clone();
+
         let config = config.clone();
         let client = of_requests.clone();
         let has_credentials = api.has_credentials();
@@ -88,17 +93,21 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
             // Boxed, so that the futures around it do not each have room for the largest handler.
             let routed = Box::pin(router::route(api, &config, request, &mut measurement));
             let answer = deadline::within(&uri, routed).await;
+
             let is_refused = matches!(&answer, Err(failure) if failure.code == StatusCode::UNAUTHORIZED);
             client.note(&rest, has_credentials && !is_refused);
+
             let answer = answer.unwrap_or_else(|failure| failure.response());
             let mut answer = response::after_flow_control(encoding.apply(answer).await, &rest);
             if rest.method == "HEAD" {
                 response::remove_body(&mut answer);
             }
+
             end_span(span, answer.status());
             Ok::<_, Infallible>(measurement.finish(answer, &rest))
         })
     });
+
     let stream = TokioIo::new(stream);
     let served = if is_http2 {
         let connection = server::http2(TokioExecutor::new(), MAX_STREAMS, MAX_HEADER_BYTES)
@@ -116,6 +125,7 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         let connection = server::http1(HEADER_TIMEOUT).serve_connection(stream, service);
         connection.with_upgrades().await
     };
+
     if let Err(error) = served {
         tracing::debug!(%error, "a connection to the Kubernetes API failed");
     }

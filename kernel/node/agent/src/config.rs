@@ -226,7 +226,6 @@ impl AgentConfig {
             ranges: self.ranges,
             overlay: self.overlay,
             ingress: self.ingress.clone(),
-            ingress_ranges: self.ingress_settings.ranges.clone(),
             ingress_limits: self.ingress_limits.subscribe(),
             trusted_networks: self.trusted_networks.subscribe(),
             is_rootless: self.rootless,

@@ -30,8 +30,6 @@ pub struct NetworkConfig {
     pub overlay: SocketAddr,
     /// Addresses on which the node serves Ingresses.
     pub ingress: IngressAddresses,
-    /// The ingress also listens at the machine's other addresses in these ranges; without any, at all.
-    pub ingress_ranges: Vec<IpNet>,
     /// The limits that the cluster sets for Ingresses.
     pub ingress_limits: watch::Receiver<IngressLimits>,
     /// The networks on which the cluster allows direct routes.

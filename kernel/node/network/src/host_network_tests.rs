@@ -26,7 +26,6 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) +
             },
             overlay: "127.0.0.1:0".parse().unwrap(),
             ingress: Default::default(),
-            ingress_ranges: Vec::new(),
             trusted_networks: tokio::sync::watch::Sender::default().subscribe(),
             ingress_limits: tokio::sync::watch::Sender::default().subscribe(),
             is_rootless: false,

@@ -142,6 +142,7 @@ impl PreparedNetwork {
         let (inputs, receiver) = channel();
         let events = inputs.clone();
         let events = EventSink(Arc::new(move |event| drop(events.send(ControllerEvent::Plugin(event)))));
+
         let ipam = Arc::new(Ipam::new(
             &config.name,
             &config.data,
@@ -150,46 +151,37 @@ impl PreparedNetwork {
             events.clone(),
         ));
         let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
-        let data_plane = &self.data_plane;
-        let access_log = config.ingress_settings.access_log.as_deref();
-        data_plane
-            .start_access_log(access_log)
-            .map_err(NetworkError::AccessLog)?;
-        // A node whose disk is full must still start.
-        if let Err(error) = data_plane.open_body_directory() {
-            tracing::warn!(%error, "large requests without a length get 507 until the next start: cannot create request-bodies");
-        }
-        let gateway = (!config.is_rootless).then(|| self.range.gateway().v4);
-        let names = DnsNames::start(data_plane, config.data.join("dns.json"), gateway);
-        forward_reports(data_plane, self.health.clone(), writer.failures.clone(), inputs.clone());
-        data_plane.start()?;
+
+        let names = self.start_data_plane(config, writer, &inputs)?;
+
         let subscribers = WatchSubscribers::new(&config.name, events, names, self.host_network.gateways());
-        let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
-        let (ready_pods, dns_names) = (subscribers.ready_pods.subscribe(), subscribers.dns.clone());
+        let services = subscribers.services.clone();
+        let synced = subscribers.synced.subscribe();
+        let ready_pods = subscribers.ready_pods.subscribe();
+        let dns_names = subscribers.dns.clone();
         let informers = Informers::start(plane.clone(), subscribers, writer);
+
         if !config.is_rootless {
             self.add_sockets(&node_address.listening);
         }
         forward_assignments(plugin_host, config, inputs.clone());
+
         let parts = ControllerParts {
             config,
             plane,
             plugin_host,
             writer,
             node_address,
-            data_plane,
+            data_plane: &self.data_plane,
             range: self.range,
             health: &self.health,
             ipam: ipam.clone(),
             dns_names,
         };
-        let mut trusted_networks = config.trusted_networks.clone();
-        // The controller begins without any, so it also gets the present ones.
-        trusted_networks.mark_changed();
-        forward_changes(trusted_networks, ControllerEvent::TrustedNetworks, inputs.clone());
-        forward_changes(config.ingress_limits.clone(), ControllerEvent::Limits, inputs.clone());
+        forward_cluster_settings(config, &inputs);
         let controller = parts.assemble(self.host_network, informers, (inputs.clone(), receiver));
         forward_changes(node_address.changes(), ControllerEvent::Moved, inputs.clone());
+
         Ok(Network {
             inputs,
             isolation: controller.isolation.clone(),
@@ -205,6 +197,41 @@ impl PreparedNetwork {
             health: self.health,
         })
     }
+
+    /// Returns the names that the data plane's DNS server answers for.
+    fn start_data_plane(
+        &self,
+        config: &NetworkConfig,
+        writer: &BatchWriter,
+        inputs: &Sender<ControllerEvent>,
+    ) -> Result<DnsNames, NetworkError> {
+        let data_plane = &self.data_plane;
+        let access_log = config.ingress_settings.access_log.as_deref();
+        data_plane
+            .start_access_log(access_log)
+            .map_err(NetworkError::AccessLog)?;
+
+        // A node whose disk is full must still start.
+        if let Err(error) = data_plane.open_body_directory() {
+            tracing::warn!(%error, "large requests without a length get 507 until the next start: cannot create request-bodies");
+        }
+
+        let gateway = (!config.is_rootless).then(|| self.range.gateway().v4);
+        let names = DnsNames::start(data_plane, config.data.join("dns.json"), gateway);
+
+        forward_reports(data_plane, self.health.clone(), writer.failures.clone(), inputs.clone());
+        data_plane.start()?;
+        Ok(names)
+    }
+}
+
+fn forward_cluster_settings(config: &NetworkConfig, inputs: &Sender<ControllerEvent>) {
+    // The controller begins without trusted networks, so it also gets the present ones.
+    let mut trusted_networks = config.trusted_networks.clone();
+    trusted_networks.mark_changed();
+    forward_changes(trusted_networks, ControllerEvent::TrustedNetworks, inputs.clone());
+
+    forward_changes(config.ingress_limits.clone(), ControllerEvent::Limits, inputs.clone());
 }
 
 pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {

@@ -103,6 +103,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     require_root("install")?;
     let unit = Unit::read()?;
     args.check(&unit, global)?;
+
     let path = std::path::absolute(unit.config_file(args.up.machine.config_file.as_deref()))?;
     let file = configuration(&path, &args.given, &args.ended, global)?;
     let flags = file.flags()?;
@@ -110,6 +111,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     if args.join.is_none() {
         up::check_max_pods(&settings)?;
     }
+
     let unit_text = systemd::unit_text(&program()?, &path, &settings.data)?;
     let is_running = systemd::is_running()
         .await
@@ -117,6 +119,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     if !sampan_api::version::IS_OPTIMISED {
         terminal::warn("this build is unoptimised and slow; for a real cluster, use that of `cargo build --release`");
     }
+
     let joins = args.join.is_some();
     if let Some(address) = args.join {
         join(address, &args.join_flags, &file, is_running).await?;
@@ -124,6 +127,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     if let Some(servers) = &global.server {
         up::replace_servers(&settings.data, servers).await?;
     }
+
     systemd::write(&path, file.text(), 0o600)?;
     remembered::leave_to_file(&settings.data)?;
     if unit == Unit::Foreign {
@@ -136,11 +140,13 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     systemd::write(&systemd::unit_path(), &unit_text, 0o644)?;
     println!("wrote {} and {}", path.display(), systemd::unit_path().display());
     environment::store_proxies()?;
+
     systemctl(&["daemon-reload"]).await?;
     systemctl(&["enable", UNIT]).await?;
     let spinner = progress::spinner("starting the service");
     let started = tokio::time::timeout(args.timeout, start(&settings, &flags.global)).await;
     spinner.finish_and_clear();
+
     let cause = match started {
         Ok(Ok(ready)) => {
             up::lost_data::mark(&path, &settings.data);

@@ -62,6 +62,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
         }
         (read, _) => read?,
     };
+
     let purges_unnamed = args.purge && args.data_dir.is_none();
     let other = args.data_dir.map(std::path::absolute).transpose()?;
     let other = other.filter(|dir| *dir != settings.data);
@@ -80,6 +81,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
             remove_pods(&installed).await?;
         }
     }
+
     let _server = remove_pods(&settings).await?;
     if args.purge {
         let contexts = contexts::path(global.config.as_deref().or(of_file.config.as_deref()))?;
@@ -88,6 +90,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     } else if settings.data.exists() {
         println!("the data stays there; this command with `--purge` deletes it");
     }
+
     // These files are removed last: a repeated call needs them to find the data directory.
     if other.is_none() {
         remove_file(&up::lost_data::marker(&path))?;

@@ -55,7 +55,12 @@ impl TrustService {
                     known = next;
                     self.cluster_object.send_replace(());
                 }
-                let resources = [features::RESOURCE, ingress_limits::RESOURCE];
+                // During an upgrade from 0.5, a plugin still has the trusted networks.
+                let resources = [
+                    features::RESOURCE,
+                    ingress_limits::RESOURCE,
+                    sampan_api::plugin::RESOURCE,
+                ];
                 self.replica.changed_since(state, &resources).await;
             }
         };

@@ -3,7 +3,7 @@ pub mod columns;
 pub mod v1;
 mod validation;
 
-pub use validation::{SCALABLE, has_pods, is_custom, metric_source, sample_seconds};
+pub use validation::{SCALABLE, has_pods, is_custom, sample_seconds};
 
 use crate::{Strategy, strategy::Defaults};
 use sampan_api::views::HorizontalPodAutoscalerBehavior as Behavior;

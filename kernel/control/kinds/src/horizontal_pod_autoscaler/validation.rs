@@ -60,7 +60,7 @@ pub fn sample_seconds(autoscaler: &Meta) -> Option<u64> {
 }
 
 /// Returns the field that the type of a metric names, in `spec.metrics` or `status.currentMetrics`.
-pub fn metric_source(metric: &Value) -> &Value {
+pub(super) fn metric_source(metric: &Value) -> &Value {
     type_of(MetricSpec::new(metric)).map_or(&Value::Null, |(_, field, _)| &metric[field])
 }
 

@@ -13,6 +13,7 @@ use sampan_api::{
 use sampan_kinds::{eviction_configuration, network_configuration};
 use sampan_plugin_host::modes::SlotPlugin;
 use sampan_state::{Snapshot, features};
+use serde_json::json;
 
 /// Returns the settings of the network, before and after the migration.
 pub fn network(state: &Snapshot) -> NetworkSettings {
@@ -20,9 +21,10 @@ pub fn network(state: &Snapshot) -> NetworkSettings {
         return network_configuration::settings(state);
     }
 
-    let plugins = SlotPlugin::all(state, World::Network, "routes");
-    let active = plugins.iter().find(|plugin| plugin.spec.mode == Mode::Active);
-    let listed = active.and_then(|plugin| plugin.spec.config["trustedNetworks"].as_array());
+    let active = active_routes(state);
+    let listed = active
+        .as_ref()
+        .and_then(|plugin| plugin.spec.config["trustedNetworks"].as_array());
     let networks = listed
         .into_iter()
         .flatten()
@@ -36,6 +38,12 @@ pub fn network(state: &Snapshot) -> NetworkSettings {
 
 pub(super) fn writes(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
     let mut writes = Vec::new();
+
+    // Trust that is withdrawn meanwhile must not be moved.
+    if let Some(routes) = active_routes(state) {
+        let nothing = Operation::MergeStatus(json!({"status": {}}));
+        writes.push(Write::new(routes.key, nothing).expecting(routes.object.metadata.resource_version));
+    }
 
     let settings = network(state);
     if settings != NetworkSettings::default() {
@@ -52,4 +60,9 @@ pub(super) fn writes(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
         writes.push(Write::new(key, Operation::Create(configuration)));
     }
     Ok(writes)
+}
+
+fn active_routes(state: &Snapshot) -> Option<SlotPlugin> {
+    let plugins = SlotPlugin::all(state, World::Network, "routes");
+    plugins.into_iter().find(|plugin| plugin.spec.mode == Mode::Active)
 }

@@ -2,10 +2,10 @@
 //!
 //! The two defaults that closed the network become [settings](super::cluster_settings). The end of two others widens access,
 //! and gets a warning.
-use crate::new_object;
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Write, ingress_limits::IngressLimits, time::Timestamp,
 };
+use sampan_kinds::eviction_configuration::LEVEL;
 use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
 

@@ -1,4 +1,6 @@
 //! Writes the `Node` object, and keeps what others have added to it.
+//!
+//! Keeps the invariant J1 of `docs/internals/node.md`.
 use super::node_info::NodeInfo;
 use sampan_api::{
     ApiError, Object, Operation, Reason, Write, kinds,

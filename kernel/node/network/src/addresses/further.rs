@@ -23,7 +23,7 @@ pub struct FurtherAddresses {
 
 impl FurtherAddresses {
     pub fn new(config: &NetworkConfig, range: PodCidr) -> Self {
-        let mut allowed = config.ingress_ranges.clone();
+        let mut allowed = config.ingress_settings.ranges.clone();
         let gateways = range.gateway().iter().map(IpNet::from);
         if allowed.is_empty() {
             // All addresses of the cluster's families.
@@ -35,7 +35,8 @@ impl FurtherAddresses {
         FurtherAddresses {
             allowed,
             gateways: config
-                .ingress_ranges
+                .ingress_settings
+                .ranges
                 .is_empty()
                 .then(|| range.gateway().iter().collect()),
             ..Self::default()

@@ -34,6 +34,7 @@ pub async fn serve(
     let path = target.path.as_str();
     let prefix = original.path().strip_suffix(path).unwrap_or_default();
     let query = original.query().map(|query| format!("?{query}")).unwrap_or_default();
+
     // Relative links of the page need the slash.
     if path.is_empty() && matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut response = empty(StatusCode::MOVED_PERMANENTLY);
@@ -41,6 +42,7 @@ pub async fn serve(
         response.headers_mut().insert(header::LOCATION, location);
         return Ok(response);
     }
+
     let first = rpc::PortForwardRequest {
         namespace: target.namespace.clone(),
         proxy: Some(rpc::ProxyTarget {
@@ -55,17 +57,20 @@ pub async fn serve(
         Some(_) => Some((connection::reserve()?, hyper::upgrade::on(&mut request))),
         None => None,
     };
+
     let path = if path.is_empty() { "/" } else { path };
     *request.uri_mut() = Uri::try_from(format!("{path}{query}")).map_err(bad_path)?;
     *request.version_mut() = Version::HTTP_11;
     headers::prepare_request(request.headers_mut(), &original);
     let host = request.headers().get(header::HOST).cloned();
+
     let socket: Connection = if is_tls {
         secure(socket).await?
     } else {
         Box::new(socket)
     };
     let mut response = client::send(socket, request).await.map_err(unreachable_service)?;
+
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let (permit, client) =
             upgrade.ok_or_else(|| unreachable_service("it switched protocols without being asked"))?;

@@ -170,7 +170,7 @@ impl Plugins {
             let active = all.iter().find(|plugin| plugin.spec.mode == Mode::Active);
             if let Some(active) = active.filter(|active| active.key != all[this].key) {
                 let key = &all[this].key;
-let active = &active.key.name;
+                let active = &active.key.name;
                 let message = format!(
                     "{key} is not active in the slot \"{slot}\", \"{active}\" is: use `sampan plugin rollback {active}` \
                      instead"

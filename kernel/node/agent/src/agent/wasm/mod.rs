@@ -292,7 +292,7 @@ impl Runner<'_> {
     fn apply_annotations(&self, workload: &mut WorkloadSpec) -> Result<(), ConfigError> {
         let builder = self.builder;
         let settings = pod::wasm::settings(&builder.desired.pod)?;
-        // For a such as an init container beside the server, the deadline would limit the whole run.
+        // For a command, such as an init container beside the server, the deadline would limit the whole run.
         if builder.wasm_kind == Some(Kind::Server) {
             workload.counts = Some(
                 builder

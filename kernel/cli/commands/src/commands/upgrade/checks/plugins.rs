@@ -75,6 +75,13 @@ pub const CHECKS: &[Check] = &[
         find: |all| described(plugins(all), lost_reads),
     },
     Check {
+        name: "MovedSettings",
+        is_harmful: false,
+        change: "trustedNetworks will move to the NetworkConfiguration, and evictionSeconds to the EvictionConfiguration.",
+        step: "The upgrade moves the values. Change the scripts and manifests that set them on these plugins.",
+        find: |all| described(all.all(RESOURCE), moved_setting),
+    },
+    Check {
         name: "WildcardGrants",
         is_harmful: false,
         change: "A new controller without grants will have no rights. Stored ones keep theirs, and these may reach everything.",
@@ -98,6 +105,16 @@ fn is_active(plugin: &Doc) -> bool {
 fn exports(inventory: &Inventory, plugin: &Doc, interface: &str) -> bool {
     let mut exports = inventory.exports.get(plugin.name()).into_iter().flatten();
     exports.any(|export| export == interface)
+}
+
+fn moved_setting(plugin: &Doc) -> Option<String> {
+    let spec = sampan_api::views::Plugin::new(&plugin.value).spec();
+    let key = match spec.slot() {
+        "routes" => "trustedNetworks",
+        "node-lifecycle" => "evictionSeconds",
+        _ => return None,
+    };
+    spec.config().get(key).map(|_| key.to_owned())
 }
 
 fn lost_reads(plugin: &Doc) -> Option<String> {

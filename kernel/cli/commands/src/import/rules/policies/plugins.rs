@@ -7,7 +7,7 @@ use crate::import::{
         components::CILIUM,
     },
 };
-use sampan_api::views::{PodTemplateSpec, WrongType};
+use sampan_api::views::PodTemplateSpec;
 
 /// Records, addresses, and sets that act only where a policy names them. `balancers` judges pools, announcements and BGP.
 const HARMLESS_KINDS: AllowList = AllowList(
@@ -66,19 +66,18 @@ fn agent_settings(workload: &Item) -> Vec<(String, String)> {
     settings
 }
 
-/// Returns the settings in Cilium's ConfigMap or DaemonSet.
-fn all_settings(holder: &Item) -> Result<Vec<(String, String)>, WrongType> {
-    PodTemplateSpec::checked(holder.pod().json())?;
-    Ok(holder.settings()?.into_iter().chain(agent_settings(holder)).collect())
-}
-
 pub fn hold_for_settings(plan: &mut Plan) {
     let is_agent = |item: &Item| item.fate == Fate::Replaced(CILIUM) && item.kind() == "DaemonSet";
     for at in [cilium_settings(plan), plan.select(is_agent)].concat() {
-        let settings = all_settings(&plan.items[at]);
-        let settings = settings
-            .inspect_err(|wrong| plan.hold_unreadable(at, wrong))
-            .unwrap_or_default();
+        let holder = &plan.items[at];
+        let data = holder.settings();
+        let wrong = PodTemplateSpec::checked(holder.pod().json())
+            .err()
+            .or(data.clone().err());
+        let settings = Vec::from_iter(data.unwrap_or_default().into_iter().chain(agent_settings(holder)));
+        if let Some(wrong) = wrong {
+            plan.hold_unreadable(at, &wrong);
+        }
 
         for (key, value) in settings {
             let is_about_access = WORDS_OF_ACCESS.iter().any(|word| key.contains(word));
