@@ -8,7 +8,7 @@ use std::{
 };
 
 /// YAML that is left out: its file or folder, and a part of the text.
-const LEFT_OUT: [(&str, &str); 14] = [
+const LEFT_OUT: [(&str, &str); 16] = [
     // These are for Helm and for Kubernetes.
     ("kernel/cli/tests/fixtures/import/", ""),
     // A client's file of contexts looks like an object, but no server stores it.
