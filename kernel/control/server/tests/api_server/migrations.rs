@@ -68,6 +68,10 @@ async fn agents_get_the_kept_limits_before_and_after_they_become_a_configuration
 #[tokio::test]
 async fn settings_move_from_the_active_plugins_to_the_cluster() {
     let mut server = TestServer::start_as(|dir| of_0_5(config(dir))).await;
+
+    // A controller that cannot be loaded would be rolled back. This one takes any configuration, and only nodes load the others.
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-controller-02").unwrap();
+    let digest = server.server().replica().put_blob(bytes.to_vec().into()).await.unwrap();
     let networks = json!({"trustedNetworks": ["192.0.2.0/24"]});
     for (name, world, slot, mode, config) in [
         (
@@ -86,12 +90,6 @@ async fn settings_move_from_the_active_plugins_to_the_cluster() {
             json!({"evictionSeconds": 3600}),
         ),
     ] {
-        let digest = server
-            .server()
-            .replica()
-            .put_blob(name.as_bytes().into())
-            .await
-            .unwrap();
         let object = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": name},
             "spec": {"world": world, "slot": slot, "mode": mode, "digest": digest, "config": config}});
         let object = sampan_api::Object::from_value(&object).unwrap();

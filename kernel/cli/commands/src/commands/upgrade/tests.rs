@@ -94,7 +94,8 @@ fn old_machines_pods_flags_and_plugins_are_found() {
 ---
 {apiVersion: sampan.dev/v1, kind: Plugin, metadata: {name: routes-01}, spec: {world: ingress, slot: ingress, mode: Active, digest: a}}
 ---
-{apiVersion: sampan.dev/v1, kind: Plugin, metadata: {name: mesh}, spec: {world: network, slot: routes, digest: c, config: {trustedNetworks: []}}}
+{apiVersion: sampan.dev/v1, kind: Plugin, metadata: {name: mesh},
+ spec: {world: network, slot: routes, mode: Active, digest: c, config: {trustedNetworks: []}}}
 ---
 {apiVersion: sampan.dev/v1, kind: Plugin, metadata: {name: placer-02}, spec: {world: scheduler, slot: other, mode: Active, digest: b}}",
     );
