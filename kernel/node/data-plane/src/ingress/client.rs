@@ -1,14 +1,14 @@
 //! The facts about a client's connection, which all its requests share.
 //!
 //! Keeps the invariant I9 of `docs/internals/networking.md`.
-use super::{activity::ActivityTimer, request_target::RequestTarget, slots::Slot};
+use super::{activity::ActivityTimer, headers::PreparedHeaders, request_target::RequestTarget, slots::Slot};
 use crate::tables::ListenerSocket;
 use http::HeaderValue;
 use rustls::pki_types::CertificateDer;
 use sampan_node_plugins::ingress::{ClientValidation, TlsMode, VirtualHost};
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -17,6 +17,8 @@ pub struct ClientInfo {
     /// An address of IPv4 is not mapped to IPv6.
     pub address: IpAddr,
     pub address_text: HeaderValue,
+    /// The headers that name the client, from its first request on.
+    pub prepared_headers: OnceLock<PreparedHeaders>,
     pub socket: Arc<ListenerSocket>,
     pub https: bool,
     /// The name in the handshake (SNI), in lower case and without a trailing dot.
@@ -60,6 +62,8 @@ pub struct RequestContext {
     /// The client's address and scheme: those of the connection, or those that a trusted proxy names.
     pub address: IpAddr,
     pub is_https: bool,
+    /// The request gets the headers that name its client only when it is sent.
+    pub lacks_client_headers: bool,
     pub started: Instant,
     /// The backend that the client's cookie names, and later the one that has answered.
     pub backend: Option<SocketAddr>,

@@ -59,6 +59,7 @@ pub async fn ask(
         preferred: None,
         repeats: true,
         is_login: true,
+        client: None,
     };
     let routing = proxy.routing.read().clone();
     let answer = proxy.forward(&routing, &auth.pool, question, &how).await;

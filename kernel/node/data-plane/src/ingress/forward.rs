@@ -7,7 +7,7 @@ use super::{
     body::Body,
     exchange::UpstreamError,
     forward_error::ForwardError,
-    headers,
+    headers::{self, PreparedHeaders},
     metrics::IngressCounter,
     pool::{BackendPool, Backends},
     routing::RoutingState,
@@ -50,7 +50,7 @@ fn count_hop(headers: &mut HeaderMap) -> Result<(), ForwardError> {
 
 /// The options of [`Proxy::forward`].
 #[derive(Clone, Copy, Debug)]
-pub struct Forwarding {
+pub struct Forwarding<'a> {
     /// Limit of the wait for a response, counted from the last piece of the request.
     pub timeout: Option<Duration>,
     /// The backend that comes first, if it is healthy.
@@ -59,6 +59,8 @@ pub struct Forwarding {
     pub repeats: bool,
     /// The pool is that of an authentication server, which may always be outside the cluster.
     pub is_login: bool,
+    /// The headers that name the client, if the request still lacks them.
+    pub client: Option<&'a PreparedHeaders>,
 }
 
 impl Proxy {
@@ -69,7 +71,7 @@ impl Proxy {
         routing: &RoutingState,
         pool: &str,
         mut request: Request<Body>,
-        how: &Forwarding,
+        how: &Forwarding<'_>,
     ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
         let backends = self.backends(routing, pool).await?;
         let mut backends = if how.is_login {
@@ -80,18 +82,22 @@ impl Proxy {
         if !backends.iter().all(|one| self.is_in_cluster_ranges(one)) {
             count_hop(request.headers_mut())?;
         }
+
         let upload = (!request.body().is_end_stream()).then(|| request.body_mut().track());
         // RFC 9110, 9.2.2.
         let is_repeatable = how.repeats && request.method().is_idempotent() && upload.is_none();
-        let (mut repeats, mut failure) = (0, ForwardError::Unreached);
+
+        let mut repeats = 0;
+        let mut failure = ForwardError::Unreached;
         while let Some(backend) = backends.pop_front() {
             let may_repeat = is_repeatable && repeats < MAX_REPEATS;
             let result = tokio::select! {
                 biased;
                 // A backend that has closed one unused connection has probably closed the others.
-                result = backend.send(&self.certificates, &self.timeouts, &mut request, repeats == 0) => result,
+                result = backend.send(&self.certificates, &self.timeouts, &mut request, how.client, repeats == 0) => result,
                 error = self.given_up(backend, may_repeat.then_some(&backends), how, upload.as_deref()) => Err(error),
             };
+
             match result {
                 Ok(response) => {
                     backend.outcomes.succeeded();
@@ -200,7 +206,7 @@ impl Proxy {
         &self,
         backend: &Upstream,
         others: Option<&VecDeque<&Upstream>>,
-        how: &Forwarding,
+        how: &Forwarding<'_>,
         upload: Option<&ActivityTimer>,
     ) -> UpstreamError {
         let started = Instant::now();

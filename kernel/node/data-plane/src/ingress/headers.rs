@@ -26,7 +26,7 @@ pub fn is_hop_by_hop(name: &str) -> bool {
 }
 
 /// Returns whether a header names the client. Only the proxy sets such headers.
-fn is_forwarding_header(name: &str) -> bool {
+pub fn is_forwarding_header(name: &str) -> bool {
     matches!(name, "forwarded" | "x-real-ip" | "x-scheme")
         || name.starts_with("x-forwarded-")
         || name.starts_with("ssl-client-")
@@ -120,26 +120,58 @@ fn set_upgrade(headers: &mut HeaderMap, upgrade: Option<HeaderValue>) {
     }
 }
 
-/// Converts the headers of a request to those for a backend. Those with which a trusted sender names its client stay.
-pub fn request(head: &mut Parts, sender: &HeaderValue, https: bool, is_trusted: bool) {
+/// Converts the headers of a request to those for a backend, apart from those of [`name_sender`]. Those with which a trusted
+/// sender names its client stay.
+pub fn request(head: &mut Parts, is_trusted: bool) {
     let headers = &mut head.headers;
     let upgrade = upgrade(headers, head.version);
     if let Some(authorization) = end_hop_of_request(headers, is_trusted) {
         head.extensions.insert(authorization);
     }
+
     headers.reserve(ADDED_HEADERS);
-    let hops = is_trusted.then(|| {
-        let hops = headers.get_all(FORWARDED_FOR).iter().chain([sender]);
-        HeaderValue::from_bytes(&Vec::from_iter(hops.map(HeaderValue::as_bytes)).join(&b", "[..])).ok()
-    });
-    headers.insert(FORWARDED_FOR, hops.flatten().unwrap_or_else(|| sender.clone()));
-    let scheme = HeaderValue::from_static(if https { "https" } else { "http" });
-    headers.entry(FORWARDED_PROTO).or_insert(scheme);
     match headers.get(header::HOST).filter(|host| !host.is_empty()).cloned() {
         Some(host) => _ = headers.entry(FORWARDED_HOST).or_insert(host),
         None => _ = headers.remove(header::HOST),
     }
     set_upgrade(headers, upgrade);
+}
+
+/// Sets `X-Forwarded-For` and `X-Forwarded-Proto`.
+pub fn name_sender(headers: &mut HeaderMap, sender: &HeaderValue, https: bool, is_trusted: bool) {
+    let hops = is_trusted.then(|| {
+        let hops = headers.get_all(FORWARDED_FOR).iter().chain([sender]);
+        HeaderValue::from_bytes(&Vec::from_iter(hops.map(HeaderValue::as_bytes)).join(&b", "[..])).ok()
+    });
+    headers.insert(FORWARDED_FOR, hops.flatten().unwrap_or_else(|| sender.clone()));
+
+    let scheme = HeaderValue::from_static(if https { "https" } else { "http" });
+    headers.entry(FORWARDED_PROTO).or_insert(scheme);
+}
+
+/// Headers that many requests get.
+#[derive(Debug)]
+pub struct PreparedHeaders {
+    pub map: HeaderMap,
+    /// The same as lines of HTTP/1.1.
+    pub lines: Vec<u8>,
+}
+
+impl PreparedHeaders {
+    pub fn new(map: HeaderMap) -> Self {
+        let mut lines = Vec::new();
+        map.iter()
+            .for_each(|(name, value)| append_line(&mut lines, name, value));
+        PreparedHeaders { map, lines }
+    }
+}
+
+/// Appends a header as a line of HTTP/1.1. The types of names and values admit no line break.
+pub fn append_line(output: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
+    output.extend_from_slice(name.as_ref());
+    output.extend_from_slice(b": ");
+    output.extend_from_slice(value.as_bytes());
+    output.extend_from_slice(b"\r\n");
 }
 
 /// Sets `X-Real-IP`, which backends of Ingresses expect. `behind`: the client that a trusted sender names in `X-Forwarded-For`.
@@ -242,7 +274,8 @@ mod tests {
     fn sent(pairs: &[(&'static str, &'static str)]) -> Vec<String> {
         let (mut head, ()) = http::Request::new(()).into_parts();
         head.headers = headers(&[pairs, &[("host", "A.example:8080")]].concat());
-        request(&mut head, &HeaderValue::from_static("192.0.2.7"), true, false);
+        request(&mut head, false);
+        name_sender(&mut head.headers, &HeaderValue::from_static("192.0.2.7"), true, false);
         head.headers.remove(header::HOST).unwrap();
         let mut lines: Vec<String> = head
             .headers

@@ -189,6 +189,7 @@ impl ClientInfo {
         ClientInfo {
             address,
             address_text: text_of(address),
+            prepared_headers: Default::default(),
             socket,
             https: false,
             server_name: None,

@@ -44,6 +44,7 @@ impl Proxy {
         tokio::spawn(tokio::time::timeout(self.timeouts.answer, async move {
             let how = Forwarding {
                 is_login: false,
+                client: None,
                 timeout: None,
                 preferred: None,
                 repeats: false,

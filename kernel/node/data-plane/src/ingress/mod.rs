@@ -17,6 +17,7 @@ mod body;
 mod body_buffers;
 mod certificates;
 mod client;
+mod client_headers;
 mod config;
 mod error_response;
 mod exchange;

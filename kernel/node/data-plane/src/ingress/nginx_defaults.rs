@@ -64,12 +64,15 @@ pub fn copy_original_headers(headers: &mut HeaderMap) {
 }
 
 /// The port is the scheme's and not the listener's, since ingress-nginx names its pod's port, whichever port leads there.
-pub fn add_headers(headers: &mut HeaderMap, is_https: bool) {
+pub fn set_scheme(headers: &mut HeaderMap, is_https: bool) {
     let [scheme, port] = if is_https { HTTPS } else { HTTP };
     headers.insert(SCHEME, scheme.clone());
     headers.insert(FORWARDED_SCHEME, scheme);
     headers.entry(FORWARDED_PORT).or_insert(port);
+}
 
+/// The sender's own id stays.
+pub fn set_request_id(headers: &mut HeaderMap) {
     let id = headers.entry(REQUEST_ID).or_insert_with(random_id);
     if id.is_empty() {
         *id = random_id();

@@ -48,20 +48,16 @@ pub fn take(request: &mut Request<Body>) -> Request<Body> {
     std::mem::replace(request, Request::new(Body::empty()))
 }
 
-/// Converts the headers of a request to those for a backend, which routes match. Returns whether the client has used HTTPS.
-fn convert_headers(head: &mut Parts, client: &ClientInfo, named: Option<IpAddr>) -> bool {
+/// Converts the headers of a request to those for a backend, apart from those that name its client.
+fn convert_headers(head: &mut Parts, client: &ClientInfo, is_trusted: bool) {
     if client.is_for_ingresses() {
         nginx_defaults::copy_original_headers(&mut head.headers);
     }
-    headers::request(head, &client.address_text, client.https, named.is_some());
 
-    let is_https = named.map_or(client.https, |_| headers::names_https(&head.headers));
+    headers::request(head, is_trusted);
     if client.is_for_ingresses() {
-        let behind = named.filter(|named| *named != client.address);
-        headers::set_real_ip(&mut head.headers, &client.address_text, behind);
-        nginx_defaults::add_headers(&mut head.headers, is_https);
+        nginx_defaults::set_request_id(&mut head.headers);
     }
-    is_https
 }
 
 impl Proxy {
@@ -125,30 +121,64 @@ impl Proxy {
         client: &Arc<ClientInfo>,
         named: Option<IpAddr>,
     ) -> Result<(Lookup<'a>, RequestContext), (StatusCode, &'static str)> {
-        let refuse = |status, words| {
-            self.metrics.count(IngressCounter::Refused);
-            (status, words)
-        };
         let request_target =
-            request_target::read(head, client.https).map_err(|why| refuse(StatusCode::BAD_REQUEST, why))?;
+            request_target::read(head, client.https).map_err(|why| self.refuse(StatusCode::BAD_REQUEST, why))?;
         if headers::has_unknown_coding(&head.headers) {
-            return Err(refuse(
+            return Err(self.refuse(
                 StatusCode::NOT_IMPLEMENTED,
                 "the only Transfer-Encoding is `chunked`: name a compression in Content-Encoding",
             ));
         }
         request_target::to_origin_form(head);
+
         // Asked before the proxy adds its own headers, whose names need no check.
         let has_unusual_headers = client.is_for_ingresses() && spellings::has_unusual(&head.headers);
-        let is_https = convert_headers(head, client, named);
-        let (table, host) = (&routing.table, request_target.host());
+        convert_headers(head, client, named.is_some());
+
+        let names_client_first = named.is_some() || routing.table.matches_clients();
+        let is_https = names_client_first.then(|| client.set_headers(&mut head.headers, named));
+
+        let found = self.find_route(routing, head, client, request_target.host())?;
+        if has_unusual_headers {
+            nginx_defaults::remove_unusual_headers(&mut head.headers, found.route.options.keeps_underscores);
+        }
+        if !names_client_first && !found.route.is_direct {
+            client.set_headers(&mut head.headers, None);
+        }
+
+        let context = RequestContext {
+            request_target,
+            client: client.clone(),
+            address: named.unwrap_or(client.address),
+            is_https: is_https.unwrap_or(client.https),
+            lacks_client_headers: !names_client_first && found.route.is_direct,
+            started: Instant::now(),
+            backend: None,
+        };
+        Ok((found, context))
+    }
+
+    fn refuse(&self, status: StatusCode, words: &'static str) -> (StatusCode, &'static str) {
+        self.metrics.count(IngressCounter::Refused);
+        (status, words)
+    }
+
+    fn find_route<'a>(
+        &self,
+        routing: &'a RoutingState,
+        head: &mut Parts,
+        client: &ClientInfo,
+        host: &str,
+    ) -> Result<Lookup<'a>, (StatusCode, &'static str)> {
+        let table = &routing.table;
         let group = table.group(&client.socket.listener, host);
         if group.is_some() && self.is_misdirected(routing, client, host) {
-            return Err(refuse(
+            return Err(self.refuse(
                 StatusCode::MISDIRECTED_REQUEST,
                 "this host needs a connection with its own server name",
             ));
         }
+
         let found = match group {
             Some(group) if client.is_for_ingresses() => nginx_defaults::lookup(table, group, host, head)?,
             group => group.and_then(|group| table.lookup(group, host, head)),
@@ -160,24 +190,14 @@ impl Proxy {
                 "no Ingress rule matches this request, nor does a route",
             ));
         };
+
         if found.is_ambiguous {
-            return Err(refuse(
+            return Err(self.refuse(
                 StatusCode::BAD_REQUEST,
                 "the path is another spelling of a protected one",
             ));
         }
-        if has_unusual_headers {
-            nginx_defaults::remove_unusual_headers(&mut head.headers, found.route.options.keeps_underscores);
-        }
-        let context = RequestContext {
-            request_target,
-            client: client.clone(),
-            address: named.unwrap_or(client.address),
-            is_https,
-            started: Instant::now(),
-            backend: None,
-        };
-        Ok((found, context))
+        Ok(found)
     }
 }
 
@@ -291,6 +311,7 @@ impl Routed<'_> {
                     preferred: context.backend,
                     repeats: true,
                     is_login: false,
+                    client: context.lacks_client_headers.then(|| context.client.headers()),
                 };
                 let answer = proxy.forward(routing, pool, take(request), &how).await;
                 answer.map_err(error_response::unanswered)

@@ -54,6 +54,7 @@ impl Proxy {
         context.client.activity.outlast(silence);
         let how = Forwarding {
             is_login: false,
+            client: None,
             timeout: Some(silence),
             preferred: context.backend,
             repeats: retry.is_none(),
@@ -112,7 +113,7 @@ impl Proxy {
         routing: &RoutingState,
         pool: &str,
         request: Request<Body>,
-        how: &Forwarding,
+        how: &Forwarding<'_>,
         deadline: Option<Instant>,
     ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
         let Some(answer) = until(deadline, self.forward(routing, pool, request, how)).await else {

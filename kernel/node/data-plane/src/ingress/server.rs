@@ -57,7 +57,10 @@ impl HttpConnection {
             client.activity.idle_for(proxy.timeouts.idle).await;
             tokio::time::sleep(CLOSE_TIMEOUT).await;
         });
-        let (stream, limits, deadline) = (TokioIo::new(self.stream), proxy.limits, deadline.map(drop));
+        let deadline = deadline.map(drop);
+
+        let stream = TokioIo::new(self.stream);
+        let limits = proxy.limits;
         let (result, unread) = if self.is_h2 {
             let service = service_fn(|request| {
                 let (proxy, client) = (proxy.clone(), client.clone());
@@ -96,6 +99,7 @@ impl HttpConnection {
             let unread = connection.into_parts().map(|parts| parts.io.into_inner());
             (result, unread.filter(|_| may_be_sending))
         };
+
         if let Err(error) = result {
             if error.is_parse() || error.is_timeout() {
                 proxy.metrics.count(IngressCounter::Malformed);

@@ -4,7 +4,8 @@ use super::{
     body::Body,
     certificates::{Certificates, Version},
     exchange::UpstreamError,
-    headers, http1_connection, http2,
+    headers::{self, PreparedHeaders},
+    http1_connection, http2,
 };
 use crate::failures::Outcomes;
 use http::{Request, Response, header};
@@ -70,12 +71,13 @@ impl Upstream {
     }
 
     /// Sends a request, over a new connection, or with `may_reuse` over an unused one. The request keeps its head, and also
-    /// its body if nothing was sent.
+    /// its body if nothing was sent. `client`: the headers that the request still lacks.
     pub async fn send(
         &self,
         certificates: &Certificates,
         timeouts: &IngressTimeouts,
         request: &mut Request<Body>,
+        client: Option<&PreparedHeaders>,
         may_reuse: bool,
     ) -> Result<Response<Body>, UpstreamError> {
         let tls = self.tls.as_deref();
@@ -90,6 +92,7 @@ impl Upstream {
         // The boxes keep this future small, which every request copies.
         let connect =
             |protocols: &'static [&'static str]| Box::pin(self.connect(certificates, timeouts, tls, protocols));
+        let lines = client.map_or(&[][..], |client| &client.lines);
         match &self.connections {
             Connections::Http1(idle) => {
                 let connection = match may_reuse.then(|| idle.take(version, now)).flatten() {
@@ -100,18 +103,21 @@ impl Upstream {
                     ),
                 };
                 headers::join_cookies(request.headers_mut());
-                connection.send(request, self.address, idle).await
+                connection.send(request, lines, self.address, idle).await
             }
             // HTTP/2 has no upgrades. A server that offers gRPC and WebSockets on one port speaks both versions.
             Connections::Http2(_) if headers::has_token(request.headers(), header::UPGRADE, b"websocket") => {
                 let stream = connect(&["http/1.1"]).await.map_err(UpstreamError::Unsent)?;
                 let (connection, idle) = (http1_connection::Connection::new(stream, version), Arc::default());
-                Box::pin(connection.send(request, self.address, &idle)).await
+                Box::pin(connection.send(request, lines, self.address, &idle)).await
             }
             Connections::Http2(open) => {
                 let stream = Box::pin(open.stream(version, || connect(&["h2"])))
                     .await
                     .map_err(UpstreamError::Unsent)?;
+                if let Some(client) = client {
+                    request.headers_mut().extend(client.map.clone());
+                }
                 Box::pin(stream.send(request, self.address, tls.is_some())).await
             }
         }

@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use sampan_data_plane::ingress::{Body, Filters, Onward};
-use sampan_node_plugins::ingress::{Action, PathRewrite, Route};
+use sampan_node_plugins::ingress::{Action, Condition, NamedMatch, PathRewrite, Route, TextMatch};
 use sampan_wasm::RequestOrigin;
 use std::sync::Arc;
 use tokio::{
@@ -105,6 +105,46 @@ async fn backends_see_the_client_and_its_request() {
         ]
     );
     ingress.shutdown().await;
+}
+
+/// A request may get these headers before its lookup, after it, or only when it is sent.
+#[tokio::test]
+async fn each_way_to_a_backend_names_the_client_once() {
+    let addresses = |request: Request<hyper::body::Incoming>| async move {
+        let values = request.headers().get_all("x-real-ip").iter();
+        Response::new(full(Vec::from_iter(values.map(|one| one.to_str().unwrap())).join(",")))
+    };
+    let of_http1 = Backend::answering(false, addresses).await;
+    let of_http2 = Backend::answering(true, addresses).await;
+
+    let mut timed = route("/timed", None, None);
+    if let Action::Forward(forward) = &mut timed.action {
+        forward.timeouts.idle_ms = Some(60_000);
+    }
+    let mut conditional = route("/conditional", None, None);
+    conditional.conditions.push(Condition::Header(NamedMatch {
+        name: "x-forwarded-proto".to_owned(),
+        value: TextMatch::Exact("http".to_owned()),
+    }));
+
+    for last in [route("/conditional", None, None), conditional] {
+        let to_http2 = crate::ingress::fixtures::prefix_route("/http2", "http2");
+        let table = TableBuilder::default()
+            .pool("web", &[(of_http1.address, 1)])
+            .h2c("http2", &[(of_http2.address, 1)])
+            .routes(
+                "a.example",
+                vec![route("/plain", None, None), timed.clone(), to_http2, last],
+            );
+        let ingress = start(config(), table.done());
+
+        let mut client = TestClient::connect(ingress.http_addresses()[0]).await;
+        for path in ["/plain", "/plain", "/timed", "/http2", "/conditional"] {
+            let answer = client.get("a.example", path).await.unwrap();
+            assert_eq!(answer, (200, "127.0.0.1".to_owned()), "{path}");
+        }
+        ingress.shutdown().await;
+    }
 }
 
 /// Backends are reached by IPv4 and IPv6, whichever family the client uses.

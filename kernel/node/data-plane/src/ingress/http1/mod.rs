@@ -79,10 +79,11 @@ fn poll_head(
 }
 
 impl Connection {
-    /// Sends a request, and takes its body. The connection goes to `idle` after the response.
+    /// Sends a request with these further header `lines`, and takes its body. The connection goes to `idle` after the response.
     pub async fn send(
         mut self: Box<Self>,
         request: &mut Request<Body>,
+        lines: &[u8],
         backend: SocketAddr,
         idle: &Arc<IdleConnections>,
     ) -> Result<Response<Body>, UpstreamError> {
@@ -90,7 +91,7 @@ impl Connection {
             self.is_reusable = Box::pin(request::settle_chunks(request)).await;
         }
         self.output.clear();
-        let length = request::write_head(request, backend, &mut self.output);
+        let length = request::write_head(request, lines, backend, &mut self.output);
         let Head {
             mut response,
             decoder,

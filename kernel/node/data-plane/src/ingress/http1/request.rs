@@ -1,5 +1,5 @@
 //! Writes requests (RFC 9112). The headers that frame a body are always made here, and the body is held to them.
-use crate::ingress::body::Body;
+use crate::ingress::{body::Body, headers::append_line};
 use futures::{StreamExt, future::poll_immediate, stream};
 use http::{HeaderName, HeaderValue, Method, Request, header};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
@@ -33,10 +33,9 @@ fn append<const N: usize>(output: &mut Vec<u8>, pieces: [&[u8]; N]) {
     pieces.into_iter().for_each(|piece| output.extend_from_slice(piece));
 }
 
-/// The types of names and values admit no line break.
 fn append_field(output: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
     if name != header::CONTENT_LENGTH && name != header::TRANSFER_ENCODING {
-        append(output, [name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
+        append_line(output, name, value);
     }
 }
 
@@ -79,8 +78,8 @@ pub async fn settle_chunks(request: &mut Request<Body>) -> bool {
     false
 }
 
-/// Writes the head of a request, and returns the length of its body. None: it is sent in chunks.
-pub fn write_head(request: &Request<Body>, backend: SocketAddr, output: &mut Vec<u8>) -> Option<u64> {
+/// Writes the head of a request with these further `lines`, and returns the length of its body. None: it is sent in chunks.
+pub fn write_head(request: &Request<Body>, lines: &[u8], backend: SocketAddr, output: &mut Vec<u8>) -> Option<u64> {
     let (method, headers) = (request.method(), request.headers());
     append(
         output,
@@ -96,6 +95,8 @@ pub fn write_head(request: &Request<Body>, backend: SocketAddr, output: &mut Vec
     headers
         .iter()
         .for_each(|(name, value)| append_field(output, name, value));
+    output.extend_from_slice(lines);
+
     let length = length_of(request);
     match length {
         Some(0)

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, duplex};
 async fn send(stream: Stream, mut request: Request<Body>, idle: &Arc<IdleConnections>) -> Option<Response<Body>> {
     let connection = Connection::new(stream, Version::default());
     connection
-        .send(&mut request, "192.0.2.1:80".parse().unwrap(), idle)
+        .send(&mut request, b"", "192.0.2.1:80".parse().unwrap(), idle)
         .await
         .ok()
 }

@@ -7,12 +7,12 @@ mod target;
 
 pub use target::{CompiledTarget, Outcome};
 
-use super::{access::Guard, route_metrics::RouteMetrics, weights::Turn};
+use super::{access::Guard, headers, route_metrics::RouteMetrics, weights::Turn};
 use crate::failures::{Outcomes, Subject};
 use cors::CorsPolicy;
 use matcher::Matcher;
 use options::RouteOptions;
-use sampan_node_plugins::ingress::{Access, Action, Forward, Limits, Path, Route};
+use sampan_node_plugins::ingress::{Access, Action, Condition, Forward, Limits, Path, Route, Timeouts};
 use std::sync::Arc;
 
 pub struct CompiledRoute {
@@ -25,6 +25,8 @@ pub struct CompiledRoute {
     /// At least one, each after the sum of the weights up to it.
     pub(super) targets: Vec<(u64, CompiledTarget)>,
     pub(super) options: RouteOptions,
+    /// Its requests go straight to a backend, so nothing reads the headers that name their client.
+    pub(super) is_direct: bool,
     turn: Turn,
 }
 
@@ -43,6 +45,15 @@ pub enum InvalidRoute {
     NoBackend,
 }
 
+/// Returns whether an action passes each request on once, and changes none of its headers.
+fn only_forwards(action: &Action) -> bool {
+    let Action::Forward(forward) = action else { return false };
+    let changes_headers =
+        !forward.request_headers.is_empty() || forward.targets.iter().any(|one| !one.request_headers.is_empty());
+
+    !changes_headers && forward.mirrors.is_empty() && forward.retry.is_none() && forward.timeouts == Timeouts::default()
+}
+
 impl CompiledRoute {
     pub(super) fn new(metrics: Arc<RouteMetrics>, entry: Route) -> Self {
         let compile = || -> Result<_, InvalidRoute> {
@@ -53,9 +64,12 @@ impl CompiledRoute {
             tracing::warn!(route = entry.name, "a route answers 500, since it {why}");
             (vec![(1, CompiledTarget::plain(why.into()))], None)
         });
+
+        let guard = Guard::new(&entry).map(Box::new);
         CompiledRoute {
             matcher: Matcher::new(&entry),
-            guard: Guard::new(&entry).map(Box::new),
+            is_direct: guard.is_none() && entry.access.filter.is_none() && only_forwards(&entry.action),
+            guard,
             cors,
             metrics,
             outcomes: Arc::default(),
@@ -64,6 +78,13 @@ impl CompiledRoute {
             turn: Turn::default(),
             entry,
         }
+    }
+
+    /// Returns whether a condition is about a header that names the client.
+    pub(super) fn matches_client(&self) -> bool {
+        let names_client = |name: &str| headers::is_forwarding_header(&name.to_ascii_lowercase());
+        let mut conditions = self.entry.conditions.iter();
+        conditions.any(|condition| matches!(condition, Condition::Header(one) if names_client(&one.name)))
     }
 
     pub(super) fn subject(&self) -> Subject {

@@ -37,6 +37,8 @@ pub struct Table {
     paths: HostIndex<PathIndex>,
     routes: OrdMap<RouteKey, Arc<CompiledRoute>>,
     metrics: MetricsByRoute,
+    /// The number of routes with a condition about a header that names the client.
+    matching_clients: usize,
 }
 
 /// The route of a request.
@@ -62,13 +64,20 @@ impl Table {
         let before = self.routes.remove(&key);
         if let Some(before) = &before {
             self.metrics.release(&before.entry.name);
+            self.matching_clients -= usize::from(before.matches_client());
         }
         self.paths.update(&key.group, &key.host, |paths| {
             paths.unwrap_or_default().replaced(before.as_deref(), after.clone())
         });
         if let Some(after) = after {
+            self.matching_clients += usize::from(after.matches_client());
             self.routes.insert(key, after);
         }
+    }
+
+    /// Returns whether a lookup may read the headers that name a request's client.
+    pub(super) fn matches_clients(&self) -> bool {
+        self.matching_clients > 0
     }
 
     /// Returns the virtual host for a name: in lower case, without port and trailing dot; empty if there is none.
