@@ -108,7 +108,7 @@ fn exports(inventory: &Inventory, plugin: &Doc, interface: &str) -> bool {
 }
 
 fn moved_setting(plugin: &Doc) -> Option<String> {
-    let spec = sampan_api::views::Plugin::new(&plugin.value).spec();
+    let spec = spec(plugin);
     let key = match spec.slot() {
         "routes" => "trustedNetworks",
         "node-lifecycle" => "evictionSeconds",
