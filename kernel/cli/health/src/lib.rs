@@ -46,7 +46,7 @@ enum Level {
     Past,
 }
 
-/// What is wrong with an object, or what it waits for.
+/// The reason why an object fails or waits.
 #[derive(Clone, Debug, Serialize)]
 pub struct Problem {
     level: Level,

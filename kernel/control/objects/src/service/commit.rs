@@ -17,7 +17,7 @@ use std::collections::{HashMap, HashSet};
 const MAX_PLANS: usize = 20_000;
 const MAX_KEY: usize = 128;
 
-/// Whether a plan was admitted, or why not.
+/// The result of a plan's admission.
 type Verdict = Result<(), ApiError>;
 
 impl Writer {

@@ -58,7 +58,7 @@ pub struct NodeInfo {
     /// The uid of the object since the first registration, which alone may create it. Clones share it.
     pub(super) uid: Arc<OnceLock<String>>,
     pub(super) known_servers: KnownServers,
-    /// Whether a server runs in the same process.
+    /// A server runs in the same process.
     pub(super) has_server: bool,
     pub clock: Arc<Clock>,
     /// The agent's port.

@@ -58,7 +58,7 @@ pub struct PodController {
     unenforced: Option<Vec<Policy>>,
     /// New pods that wait for the list of pods, since the list tells which CPUs are free.
     unadmitted: HashMap<String, Pod>,
-    /// Whether the node stops all its pods.
+    /// The node is stopping all its pods.
     is_shutting_down: bool,
     /// Notified when no pod is left up to that stage of the shutdown.
     when_empty: Option<(usize, oneshot::Sender<()>)>,

@@ -205,7 +205,7 @@ async fn chosen_backup(
     session: &Session,
 ) -> Result<Backup> {
     let mut backups = listing::backups(source, access, session).await?;
-    // What was on a lost node is the present claim, whatever came before that.
+    // The lost node held the present claim, so the backups of earlier claims with its name do not count.
     let is_of_claim = |backup: &Backup| tags::value(&backup.tags, tags::CLAIM) == claim.map(Doc::uid);
     if args.lost_node.is_some() && backups.iter().any(is_of_claim) {
         backups.retain(is_of_claim);
