@@ -58,7 +58,7 @@ impl Generator {
             let types = Vec::from_iter(headers.map(|line| named(self.schema, line.split(':').next().unwrap())));
             let module = snake_case(types[0].name);
 
-            let mut text = format!("//! {NOTICE}\nuse crate::{{macros::*, *}};\nuse serde_json::Value;\n");
+            let mut text = format!("//! {NOTICE}\nuse crate::{{macros::*, *}};\n");
             for of in types {
                 text += &self.view(of);
                 if self.built.contains(of.name) {

@@ -30,8 +30,11 @@
 //!
 //! A value of the wrong type reads as absent. Where that would lift a restriction or cause a deletion, make the view with
 //! `checked` in place of `new`.
+//!
+//! [`declare!`] makes views of other formats, such as a custom resource.
 mod any_object;
 mod collections;
+mod declare;
 mod field;
 mod generated;
 mod input;
@@ -44,5 +47,7 @@ pub use collections::{List, Map};
 pub use field::Field;
 pub use generated::*;
 pub use input::Input;
+#[doc(hidden)]
+pub use serde_json::Value as Json;
 pub use shape::{Shape, WrongType};
 pub use view::{IntOrString, View};

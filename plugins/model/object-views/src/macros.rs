@@ -12,35 +12,9 @@ macro_rules! view {
         )*}
         $($value:ident = $text:literal;)*
     ) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq)]
-        pub struct $view<'a>(&'a Value);
+        $crate::declare!(@type $(#[$doc])* $view { $($name => $read;)* });
 
         impl<'a> $view<'a> {
-            /// Views a value. Null, and a value of the wrong type, read as absent.
-            #[inline]
-            pub fn new(value: &'a Value) -> Self {
-                Self(value)
-            }
-
-            /// Views a value if it and all that it contains have the schema's types.
-            #[inline]
-            pub fn checked(value: &'a Value) -> Result<Self, WrongType> {
-                Self::SHAPE.check(value).and(Ok(Self(value)))
-            }
-
-            /// Returns the value as JSON; null if it is absent.
-            #[inline]
-            pub fn json(self) -> &'a Value {
-                self.0
-            }
-
-            /// Returns false for the view of an absent value.
-            #[inline]
-            pub fn is_set(self) -> bool {
-                !self.0.is_null()
-            }
-
             /// Returns whether the JSON has a field, be it empty or of the wrong type.
             #[inline]
             pub fn has<T>(self, field: Field<Self, T>) -> bool {
@@ -58,15 +32,6 @@ macro_rules! view {
             )*
 
             $(pub const $value: &'static str = $text;)*
-        }
-
-        impl<'a> View<'a> for $view<'a> {
-            const SHAPE: &'static Shape = &Shape::Fields(&[$(($name, <$read>::SHAPE)),*]);
-
-            #[inline]
-            fn new(value: &'a Value) -> Self {
-                Self(value)
-            }
         }
     };
 }
@@ -116,4 +81,5 @@ macro_rules! builder {
     };
 }
 
+pub(crate) use serde_json::Value;
 pub(crate) use {builder, view};

@@ -1,6 +1,5 @@
 //! Generated from the schema by `UPDATE_GOLDEN=1 cargo test -p sampan-kinds views`: do not edit.
 use crate::{macros::*, *};
-use serde_json::Value;
 
 view! {
     /// Creates Jobs at the times of a schedule.

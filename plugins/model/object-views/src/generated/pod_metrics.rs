@@ -1,6 +1,5 @@
 //! Generated from the schema by `UPDATE_GOLDEN=1 cargo test -p sampan-kinds views`: do not edit.
 use crate::{macros::*, *};
-use serde_json::Value;
 
 view! {
     /// The processor time and the memory that a pod uses now; measured for each request, and not stored.
