@@ -128,6 +128,7 @@ fn precompile(out: &Path, names: &[&str]) -> Result<String> {
     let mut config = sampan_engine_config::plugin_config(&env::var("CARGO_CFG_TARGET_ARCH")?);
     let target = env::var("TARGET")?;
     let refused = |error: wasmtime::Error| anyhow::anyhow!("Wasmtime: {error:#}");
+
     // With a target, Wasmtime does not detect the features of the build machine.
     config
         .target(&target)
@@ -140,12 +141,15 @@ fn precompile(out: &Path, names: &[&str]) -> Result<String> {
             unsafe { config.cranelift_flag_enable(feature) };
         }
     }
+
     // These plugins have no names or lines for a backtrace to show, and an engine also loads code without the two tables.
     config.generate_address_map(false).native_unwind_info(false);
     let engine = wasmtime::Engine::new(&config).map_err(refused)?;
+
     let mut hasher = DefaultHasher::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);
     let compatible = hasher.finish();
+
     let mut rows = String::new();
     for (index, name) in names.iter().enumerate() {
         let component = fs::read(out.join(format!("{name}.wasm")))?;

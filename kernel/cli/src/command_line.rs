@@ -47,6 +47,7 @@ pub unsafe fn main() -> ExitCode {
         // SAFETY: the caller guarantees the same.
         return unsafe { supervisor::run(data.as_ref(), || log(0, true)) };
     }
+
     let cli = match parse(words) {
         Ok(cli) => cli,
         Err(error) => return client::refuse(&error, &Linux),
@@ -55,6 +56,7 @@ pub unsafe fn main() -> ExitCode {
         AnyCommand::Node(command) => *command,
         AnyCommand::Client(command) => return client::run(*command, &cli.global, &Linux),
     };
+
     match command {
         Command::Wasm(args) => wasm::run(&args),
         Command::Compile(args) => compile::run(&args),

@@ -56,12 +56,14 @@ impl Nested {
     /// Runs the build and returns the directory with its results.
     pub fn run(&self, build: &Build<'_>) -> Result<PathBuf> {
         self.need_target(build.target)?;
+
         let workspace = self.root.join(build.workspace);
         let mut cargo = self.cargo()?;
         cargo
             .current_dir(&workspace)
             .args(["build", "--release", "--locked", "--quiet", "--target", build.target]);
         cargo.arg("--target-dir").arg(&self.target_dir);
+
         let flags = build.rustflags.split_whitespace().map(str::to_owned);
         let flags: Vec<String> = flags.chain(self.remapped_paths()?).collect();
         cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
@@ -78,9 +80,11 @@ impl Nested {
                 cargo.env(format!("CARGO_PROFILE_RELEASE_{name}"), value);
             }
         }
+
         build.packages.iter().for_each(|package| {
             cargo.args(["-p", package]);
         });
+
         let status = cargo
             .status()
             .with_context(|| format!("cannot run cargo in {}", workspace.display()))?;

@@ -62,6 +62,7 @@ async fn run(mut turn: usize, endpoints: watch::Receiver<Vec<SocketAddr>>, expec
             let started = Instant::now();
             let answer = tokio::time::timeout(REQUEST_TIMEOUT, get(endpoint)).await;
             let answer = answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response in {REQUEST_TIMEOUT:?}")));
+
             match answer.and_then(|body| {
                 ensure!(body.starts_with(expected), "unexpected response: {body}");
                 Ok(())
@@ -81,6 +82,7 @@ async fn run(mut turn: usize, endpoints: watch::Receiver<Vec<SocketAddr>>, expec
                 }
             }
         }
+
         turn += 1;
         tokio::time::sleep(REQUEST_INTERVAL).await;
     }

@@ -120,6 +120,7 @@ impl DemoSteps {
         let address = ServiceSpec::new(&service.field_value("spec")).cluster_ip().parse();
         let address: IpAddr = address.ok().context("the Service has no address")?;
         let front = SocketAddr::new(address, 80);
+
         let started = Instant::now();
         let mut missing: Vec<&str> = self.apps.iter().map(|app| app.greeting).collect();
         let mut failure = None;
@@ -134,6 +135,7 @@ impl DemoSteps {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
+
         let seen = match (missing.is_empty(), failure) {
             (true, _) => format!("{front}: a container and a component answer"),
             (false, Some(failure)) => format!("{front}: {failure}"),

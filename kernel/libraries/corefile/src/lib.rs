@@ -128,6 +128,7 @@ impl Translation {
             [name, ..] => WITHOUT_EFFECT.contains(&name),
             [] => true,
         };
+
         self.others.extend((!is_translated).then(|| words.join(" ")));
     }
 

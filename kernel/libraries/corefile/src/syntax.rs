@@ -42,6 +42,7 @@ pub fn parse(text: &str) -> Option<Vec<Directive>> {
                 pending.push(word);
                 continue;
             }
+
             let directive = Directive {
                 words: std::mem::take(&mut pending),
                 block: Vec::new(),
@@ -55,6 +56,7 @@ pub fn parse(text: &str) -> Option<Vec<Directive>> {
                 let closed = std::mem::replace(&mut current, open.pop()?);
                 current.block.push(closed);
             }
+
             if open.len() > MAX_DEPTH {
                 return None;
             }

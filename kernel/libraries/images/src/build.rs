@@ -121,6 +121,7 @@ fn assemble(blobs: &Blobs, source: &BuildSource, lease: &mut dyn FnMut(Digest)) 
             (config, WASM_CONFIG, vec![layer])
         }
     };
+
     let mut put = |bytes: &[u8], media_type: &str| {
         lease(Digest::of(bytes));
         let digest = blobs.put(bytes)?;

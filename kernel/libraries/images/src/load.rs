@@ -105,10 +105,12 @@ impl Load {
             })?;
             return Ok(());
         }
+
         let index = path.join("index.json");
         let file =
             File::open(&index).map_err(|_| self.malformed("the directory has no index.json of an OCI layout"))?;
         self.take(b"index.json", &mut &file)?;
+
         let blobs = path.join("blobs/sha256");
         for entry in fs::read_dir(&blobs).map_err(|error| failed(error, &blobs))? {
             let entry = entry.map_err(|error| failed(error, &blobs))?;
@@ -129,6 +131,7 @@ impl Load {
             self.documents.insert(name.to_vec(), bytes);
             return Ok(());
         }
+
         let mut writer = self.store.inner.blobs.writer()?;
         let mut buffer = vec![0; 128 << 10];
         loop {
@@ -137,6 +140,7 @@ impl Load {
                 count => writer.append(&buffer[..count])?,
             }
         }
+
         let lease = &mut self.lease;
         let promised = digest_in(name);
         let (actual, size) = match promised {
@@ -164,12 +168,14 @@ impl Load {
                 return Err(self.malformed(reason));
             }
         };
+
         if found.is_empty() {
             return Err(self.malformed("it has no image"));
         }
         if name.is_some() && found.len() > 1 {
             return Err(self.malformed("it has several images, which cannot all get the same name"));
         }
+
         let mut images = Vec::new();
         for (own, candidates) in found {
             let reference = match (&name, own) {

@@ -103,6 +103,7 @@ impl Store {
             report,
         };
         report(Progress::Resolving);
+
         let mut failures = String::new();
         for mirror in options.mirrors.iter().filter(|mirror| mirror.serves(reference)) {
             let from_mirror = async {
@@ -117,6 +118,7 @@ impl Store {
                 }
             }
         }
+
         let registry = Registry::connect(reference, options).await?;
         pull.run(&registry, &failures).await
     }

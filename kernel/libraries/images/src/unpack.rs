@@ -212,15 +212,18 @@ fn walk(
         let next = budget.metadata_only(|| entries.next());
         let Some(entry) = next else { return Ok(()) };
         let mut entry = entry.map_err(broken)?;
+
         count += 1;
         if count > limits.entries {
             return Err(ImageError::too_large(what, format!("{} entries", limits.entries)));
         }
+
         let kind = entry.header().entry_type();
         if kind == EntryType::XGlobalHeader {
             std::io::copy(&mut entry, &mut std::io::sink()).map_err(broken)?;
             continue;
         }
+
         let path = EntryPath::parse(&entry.path_bytes(), limits.depth)?;
         let attributes = Attributes::read(&mut entry)?;
         if !visit(&path, &mut entry, &attributes)? {

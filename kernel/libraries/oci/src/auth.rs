@@ -250,6 +250,7 @@ async fn find_provided(
             }
         }
     }
+
     let best = answers.into_iter().min_by(|one, other| other.0.cmp(&one.0));
     let mut found = match (best, file) {
         (Some((_, secret, name)), _) => Credentials::new(

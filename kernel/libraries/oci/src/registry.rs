@@ -256,6 +256,7 @@ impl Registry {
             // Another request has authenticated meanwhile.
             return Ok(current.contains_key(&origin));
         }
+
         let challenges = response.headers().get_all(WWW_AUTHENTICATE);
         let challenge = Challenge::choose(challenges.iter().filter_map(|value| value.to_str().ok()));
         let value = match (challenge, &credentials.secret) {
@@ -267,6 +268,7 @@ impl Registry {
             }
             _ => None,
         };
+
         let useful = value.is_some() && value.as_ref() != stale;
         match value {
             Some(value) => current.insert(origin, value),

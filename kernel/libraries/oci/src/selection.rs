@@ -47,6 +47,7 @@ impl Selected {
                     });
                 }
             };
+
             // As in containerd, an entry without a platform comes last. What it refers to names one.
             let undescribed = index.manifests.iter().find(|entry| entry.platform.is_none());
             let chosen = platform::select(&index, image).or_else(|error| undescribed.ok_or(error))?;

@@ -27,6 +27,7 @@ pub fn run<T: Send, U: Send, P, E: Send>(
     let workers = thread::available_parallelism().map_or(1, |cores| cores.get().min(MAX_WORKERS));
     let named = |name: &str| Builder::new().name(name.to_owned());
     let transform = &transform;
+
     thread::scope(|scope| {
         let mut inputs = Vec::new();
         let mut outputs = Vec::new();
@@ -38,14 +39,17 @@ pub fn run<T: Send, U: Send, P, E: Send>(
             inputs.push(input);
             outputs.push(output);
         }
+
         // Both ends visit the workers in turn, which keeps the order.
         let consumer = named("consume").spawn_scoped(scope, move || {
             let mut results = outputs.iter().cycle().map_while(|output| output.recv().ok());
             results.try_for_each(consume)
         })?;
+
         let mut turns = inputs.iter().cycle();
         let produced = produce(&mut |item| turns.next().is_some_and(|input| input.send(item).is_ok()));
         drop(inputs);
+
         let consumed = consumer.join().unwrap_or_else(|panic| panic::resume_unwind(panic));
         Ok((produced, consumed))
     })

@@ -211,10 +211,12 @@ impl Credentials {
                 peer.user
             )));
         }
+
         // Before the check, so that no revocation falls between the two.
         if let Some(socket) = socket {
             self.connections.add(socket, peer.clone());
         }
+
         if self.authorities.read().have_retired(&peer) {
             // That has happened during the handshake, and a listener that admits revoked clients would keep the connection.
             self.close_refused();

@@ -115,6 +115,7 @@ impl<S: Stream<Item = TcpStream> + Unpin> Stream for TlsIncoming<S> {
                 Poll::Pending => break,
             }
         }
+
         loop {
             match this.under_way.poll_join_next(context) {
                 Poll::Ready(Some(Ok(Ok(stream)))) => return Poll::Ready(Some(stream)),

@@ -46,6 +46,7 @@ impl fmt::Display for CertificateRejected {
             ..
         } = &self.certificate;
         let now = seconds(self.now);
+
         match &self.why {
             RejectReason::Expired => write!(
                 f,
@@ -145,6 +146,7 @@ impl ReportingVerifier {
         let Ok(certificate) = Certificate::of_der(leaf) else {
             return error;
         };
+
         let why = match wrong {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => RejectReason::Expired,
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => RejectReason::NotYetValid,
@@ -155,6 +157,7 @@ impl ReportingVerifier {
             }
             other => RejectReason::Other(format!("{other:?}")),
         };
+
         let refused = CertificateRejected {
             certificate,
             why,

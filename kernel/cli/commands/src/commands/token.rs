@@ -92,6 +92,7 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
                 description,
                 node: node.unwrap_or_default(),
             };
+
             let made = session.once(session.membership().create_token(request)).await?;
             println!("{}", made.token);
             Ok(())

@@ -25,17 +25,20 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub fn create(name: String, spec: Spec, kubeconfig: Option<PathBuf>, global: &Global) -> Result<ExitCode> {
     let begun = Instant::now();
     let signals = Signals::block();
+
     let mut record = new_record(Some(name), spec)?;
     // A cluster of this name explains a context of this name, so it is reported first.
     check_is_new(&record)?;
     let files = contexts::files(&record.name, kubeconfig, global)?;
     let [config, kubeconfig] = files.each_ref().map(|file| file.path.display().to_string());
     record.context_files = Some(files);
+
     let mut launched = Launched::start(record, &signals)?;
     if let Some(interrupted) = launched.wait_until_ready(&signals)? {
         return Ok(interrupted);
     }
     launched.is_kept = true;
+
     let record = &launched.record;
     let name = &record.name;
     let urls = record.urls.clone().unwrap_or_default();
@@ -58,6 +61,7 @@ pub fn create(name: String, spec: Spec, kubeconfig: Option<PathBuf>, global: &Gl
             own.display()
         ));
     }
+
     // The cluster is ready even if nobody reads this.
     let _ = writeln!(io::stdout(), "{}", lines.join("\n"));
     Ok(ExitCode::SUCCESS)

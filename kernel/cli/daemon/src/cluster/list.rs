@@ -35,16 +35,19 @@ impl Row {
             running: machines.iter().filter(runs).count(),
             total: machines.len(),
         };
+
         let machines = record.machines();
         let (servers, nodes) = machines.split_at(record.spec.servers.into());
         let servers = count(servers);
         let nodes = count(nodes);
+
         let status = match &record.urls {
             _ if processes(|line| record.is_supervisor(line)).is_empty() => "Stopped",
             None => "Starting",
             Some(_) if servers.running + nodes.running < machines.len() => "Degraded",
             Some(_) => "Running",
         };
+
         let [_, kubeconfig] = record.configs().map(|path| path.display().to_string());
         let urls = record.urls.unwrap_or_default();
         Row {

@@ -95,11 +95,13 @@ async fn start(record: &Record, machines: &mut [Machine], url: &str, ended: &Unb
     while !first.config(record).exists() {
         sleep(POLL_INTERVAL).await;
     }
+
     let admin = Access {
         server: url.to_owned(),
         ..Contexts::read(&first.config(record))?.access(None)?
     };
     let session = Session::open(&admin, record.spec.timeout)?;
+
     for same_role in others.chunk_by_mut(|one, next| one.is_server == next.is_server) {
         let request = rpc::CreateTokenRequest {
             role: same_role[0].role().to_owned(),
@@ -111,6 +113,7 @@ async fn start(record: &Record, machines: &mut [Machine], url: &str, ended: &Unb
             machine.start(record, Some((first.address(GRPC_PORT), &token)), ended.clone())?;
         }
     }
+
     for machine in machines {
         while !up::is_node_ready(&admin, &machine.name).await? {}
     }

@@ -64,6 +64,7 @@ pub fn overlay(root: bool, data: &Path) -> Finding {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     let kind = rustix::fs::statfs(existing(&data.join("node/pods"))).map(|disk| i128::from(disk.f_type));
     let refused = NO_UPPER_LAYER.iter().find(|(number, _)| kind == Ok(*number));
+
     let (why, remedy) = match (overlay_in(Path::new("/"), &release), refused) {
         (Some(_), None) if root && crate::in_container::is_on_overlayfs(existing(&data.join("node"))) => {
             let found = format!(
@@ -82,6 +83,7 @@ pub fn overlay(root: bool, data: &Path) -> Finding {
             "install the modules of the running kernel, or use one with CONFIG_OVERLAY_FS",
         ),
     };
+
     let found = format!("{why}: containers do not start");
     if root {
         Finding::fail(check, found, remedy)

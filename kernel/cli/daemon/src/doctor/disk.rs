@@ -25,6 +25,7 @@ pub fn directory(data: &Path) -> Finding {
     let check = "data directory";
     let there = existing(data);
     let shown = data.display();
+
     if rustix::fs::access(there, Access::WRITE_OK).is_err() {
         return Finding::fail(
             check,
@@ -43,6 +44,7 @@ pub fn directory(data: &Path) -> Finding {
             "mount it without noexec, or --data-dir DIR",
         );
     }
+
     if there != data {
         return Finding::ok(check, format!("{shown} can be created"));
     }
@@ -53,6 +55,7 @@ pub fn directory(data: &Path) -> Finding {
             "run as that user, or --data-dir DIR",
         );
     }
+
     let mode = metadata.permissions().mode() & 0o7777;
     let change = if mode & 0o077 == 0 {
         ""

@@ -88,6 +88,7 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
     let data = crate::up::data_dir(args.data_dir.as_deref())?;
     let root = rustix::process::geteuid().is_root();
     let pods = args.max_pods.or_else(|| crate::up::saved_max_pods(&data));
+
     let findings = vec![
         kernel::version(),
         kernel::rights(root),
@@ -111,11 +112,13 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
         disk::sync(&data),
         kernel::clock(&data),
     ];
+
     match args.output {
         Some(Output::Json) => print!("{}", pretty(&serde_json::to_value(&findings)?)),
         Some(Output::Yaml) => print!("{}", yaml::to_text(&serde_json::to_value(&findings)?)?),
         None => print!("{}", page(&findings, terminal::colours())),
     }
+
     let failed = findings.iter().any(|finding| finding.level == Level::Fail);
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

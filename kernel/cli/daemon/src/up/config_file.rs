@@ -287,6 +287,7 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
             None => bail!("unknown key \"{key}\": the keys are the flags that `sampan up --help` lists"),
         }
     };
+
     let with_value = |value: &Value| match value {
         Value::String(path) if takes_path(flag) && !path.is_empty() => {
             Ok(format!("--{key}={}", dir.join(path).display()))
@@ -300,6 +301,7 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
         Value::Null => bail!("{key} has no value: give one, or remove the key"),
         Value::Array(_) | Value::Object(_) => bail!("{key}: expected a single value"),
     };
+
     let flags = match (flag.get_action(), value) {
         (ArgAction::SetTrue, Value::Bool(is_set)) => vec![format!("--{key}"); usize::from(*is_set)],
         (ArgAction::SetTrue, _) => bail!("{key}: expected true or false"),
@@ -310,6 +312,7 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
         (ArgAction::Append, Value::Array(values)) => values.iter().map(with_value).collect::<Result<_>>()?,
         _ => vec![with_value(value)?],
     };
+
     match command.try_get_matches_from_mut(["up"].into_iter().chain(flags.iter().map(String::as_str))) {
         // Another key or the command line may have the flag that this one requires.
         Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => bail!(summary(&error)),

@@ -24,6 +24,7 @@ pub async fn launch(settings: Settings, terminate: &mut Signal, interrupt: &mut 
             Ok(cluster) => return Ok(Some(cluster)),
             Err(error) => error,
         };
+
         let (status, repair) = match error.downcast_ref() {
             Some(StartError::RepairWaits { repair, .. }) => (
                 format!("waiting for the other servers: {}", error.root_cause()),
@@ -35,6 +36,7 @@ pub async fn launch(settings: Settings, terminate: &mut Signal, interrupt: &mut 
         if std::mem::take(&mut is_first) {
             print_line(&status);
         }
+
         loop {
             notify::still_starting(&status);
             tokio::select! {

@@ -122,6 +122,7 @@ pub async fn enroll_machine(address: String, flags: &JoinFlags, up: UpArgs) -> R
         RoleArg::Server => Role::Server,
         RoleArg::Node => Role::Node,
     };
+
     let mut settings = up.settings()?;
     data_dir::prepare(&settings.data)?;
     let rejoin = Rejoin::prepare(&mut settings, &token, role, flags.rejoin).await?;
@@ -131,6 +132,7 @@ pub async fn enroll_machine(address: String, flags: &JoinFlags, up: UpArgs) -> R
             Role::Node => addresses::ipv4_address_toward(&address).await?.to_string(),
         };
     }
+
     let request = Enroll {
         address,
         token,
@@ -149,6 +151,7 @@ pub async fn enroll_machine(address: String, flags: &JoinFlags, up: UpArgs) -> R
         Some(rejoin) => rejoin.enroll(&request, &settings).await?,
         None => enroll(&request, &settings.data, &settings.data.join("server")).await?,
     };
+
     let room = max_pods::check_range(&settings, &joined.pod_cidr, Some(&joined));
     if let Some(flags) = &mut settings.flags {
         // A number that the range does not hold would stop each later start.
@@ -159,6 +162,7 @@ pub async fn enroll_machine(address: String, flags: &JoinFlags, up: UpArgs) -> R
     }
     settings.save_flags();
     room.context("this machine has joined, but the server is too old for --max-pods: upgrade the servers")?;
+
     print_line(&format!(
         "joined cluster \"{}\" as {} \"{}\"",
         joined.cluster_name, joined.role, joined.name

@@ -48,6 +48,7 @@ pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
     if enrolled(data)?.is_some() || data_dir::has_cluster(data) || holds_state(&data.join("server")) {
         return Ok(());
     }
+
     let shown = data.display();
     if node_file(data).exists() {
         bail!(
@@ -55,6 +56,7 @@ pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
              {name}` and join again, with --rejoin if it has run pods"
         );
     }
+
     let refuse = |evidence: &Path| {
         bail!(
             "this machine belongs to a cluster, but {shown} has no data of it. {}; the only server needs `sampan snapshot \
@@ -70,6 +72,7 @@ pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
     if data.join(FIRST_START).exists() {
         return refuse(&data.join(FIRST_START));
     }
+
     for context in silent {
         terminal::warn(&format!(
             "creating a new cluster in {shown}. This machine may have been a server of the context \"{context}\", whose \
@@ -96,6 +99,7 @@ fn advice(name: &str) -> String {
 async fn ask_contexts(settings: &Settings, contexts: &Contexts) -> Result<Vec<String>> {
     let all = contexts.contexts.iter();
     let all = all.filter_map(|known| contexts.access(Some(&known.name)).ok());
+
     let mut unsure = Vec::new();
     for access in all.filter(|access| may_include(access, settings)) {
         let (server, members) = match servers::members(&access).await {
@@ -109,6 +113,7 @@ async fn ask_contexts(settings: &Settings, contexts: &Contexts) -> Result<Vec<St
             ),
             answer => answer.unwrap_or_default(),
         };
+
         let by_address = members.iter().find(|member| has_address(settings, member));
         let by_name = members.iter().find(|member| member.name == settings.name);
         if let Some(Peer { name, .. }) = by_address.or(by_name) {
@@ -119,6 +124,7 @@ async fn ask_contexts(settings: &Settings, contexts: &Contexts) -> Result<Vec<St
                 advice(name)
             );
         }
+
         unsure.push(access.context);
     }
     Ok(unsure)

@@ -62,6 +62,7 @@ pub fn check_range(settings: &Settings, range: &str, enrolled: Option<&Enrolled>
     let Some(range) = dual_stack::of_node(range).ok().filter(|range| range.room() < pods) else {
         return Ok(());
     };
+
     let larger = match enrolled {
         Some(Enrolled { role, name, .. }) => {
             let removal = if role == Role::Node.as_str() {
@@ -82,6 +83,7 @@ pub fn check_range(settings: &Settings, range: &str, enrolled: Option<&Enrolled>
             )
         }
     };
+
     let room = range.room();
     bail!(
         "--max-pods {pods} needs a /{} of pod addresses, and this node's range {range} holds {room} pods: specify \

@@ -46,6 +46,7 @@ impl PluginImages {
             }
         }
         auths.push(self.options.auth.clone());
+
         let mut refusal = None;
         for auth in auths {
             let options = PullOptions {

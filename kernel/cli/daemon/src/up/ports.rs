@@ -53,6 +53,7 @@ pub async fn start_agent(mut config: AgentConfig, settings: &Settings) -> Result
             terminal::warn(&warning);
         }
     }
+
     let stored = FallbackPorts::load(&settings.data);
     let mut taken = stored;
     if config.overlay.port() == OVERLAY_PORT && !config.rootless {
@@ -62,11 +63,13 @@ pub async fn start_agent(mut config: AgentConfig, settings: &Settings) -> Result
         }
         config.overlay.set_port(taken.overlay.unwrap_or(OVERLAY_PORT));
     }
+
     // No firewall rule can name a server's random port, so its node needs no fixed port either.
     let given = settings.agent_port.or((settings.listen.port() == 0).then_some(0));
     // The stored port comes before the default, whose owner may start later than this node.
     let wanted = given.or(stored.agent).unwrap_or(AGENT_PORT);
     config.listen.set_port(wanted);
+
     let started = match Agent::start(config.clone()).await {
         Err(StartError::Listen { address, source }) if address == config.listen && wanted != 0 => {
             if given.is_some() || source.kind() != ErrorKind::AddrInUse {
@@ -78,6 +81,7 @@ pub async fn start_agent(mut config: AgentConfig, settings: &Settings) -> Result
         started => started,
     };
     let agent = started.context("the node cannot start")?;
+
     let port = agent.serves().port();
     if given.is_none() && port != AGENT_PORT {
         taken.agent = Some(port);
@@ -92,6 +96,7 @@ pub async fn start_agent(mut config: AgentConfig, settings: &Settings) -> Result
     {
         terminal::warn(&format!("the node may have other ports at its next start: {error:#}"));
     }
+
     Ok(agent)
 }
 

@@ -35,6 +35,7 @@ pub fn purge(data: &Path, snapshots: bool) -> Result<()> {
                 mount.display()
             );
         }
+
         let mut paths: Vec<_> = [(data.join("bin"), "sampan-shim-"), (data.to_owned(), "before-rejoin-")]
             .into_iter()
             .flat_map(|(dir, prefix)| {
@@ -54,10 +55,12 @@ pub fn purge(data: &Path, snapshots: bool) -> Result<()> {
                 .chain(&FILES)
                 .map(|name| data.join(name)),
         );
+
         for path in paths {
             remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
         }
     }
+
     for name in DIRECTORIES.iter().chain(&[SNAPSHOTS, "bin", ""]) {
         // This removes only empty directories.
         let _ = fs::remove_dir(data.join(name));

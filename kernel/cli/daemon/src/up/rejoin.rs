@@ -41,6 +41,7 @@ impl Rejoin {
         let before = enrolled(&data)?;
         let shown = data.display();
         let has_state = data_dir::has_cluster(&data) || data.join("server/ca.key").exists();
+
         match &before {
             Some(before) if !is_asked => check_expired(&data, before, token)?,
             None if !is_asked && data_dir::has_cluster(&data) => bail!(
@@ -60,10 +61,12 @@ impl Rejoin {
                  {shown}/server to another place"
             );
         }
+
         let in_use = "cannot join again while this machine's server or node runs; stop it first";
         let server = has_state.then(|| Lock::take(&data.join("server")));
         let server = server.transpose().context(in_use)?;
         let node = StoppedNode::lock(&data.join("node")).await.context(in_use)?;
+
         let name = before.as_ref().map_or(&settings.name, |before| &before.name).clone();
         check_left(&data, before.as_ref(), &name).await?;
         if !settings.is_named {
@@ -84,6 +87,7 @@ impl Rejoin {
         let data = &settings.data;
         let identity = node_identity(data).ok();
         let admission = enroll::request_admission(request, identity.as_ref().map(|(_, pair)| pair)).await?;
+
         let is_renamed = self.before.as_ref().is_some_and(|before| before.name != request.name);
         let keeps_pods = admission.keeps_node && !is_renamed && !has_other_authority(data, request);
         let aside = set_aside(data, self.server.is_some()).with_context(|| {
@@ -93,6 +97,7 @@ impl Rejoin {
                 request.name
             )
         })?;
+
         if keeps_pods {
             let joined = admission.store(data, &data.join("server"))?;
             print_line(&format!(
@@ -102,6 +107,7 @@ impl Rejoin {
             ));
             return Ok(joined);
         }
+
         let pods = self.node.forget_cluster()?;
         let joined = admission.store(data, &data.join("server"))?;
         print_line(&format!(
@@ -113,6 +119,7 @@ impl Rejoin {
             },
             aside.display()
         ));
+
         let mut earlier = AgentConfig::new(data.join("node"), &joined.name, "");
         earlier.rootless = settings.rootless;
         earlier.shutdown_grace = settings.shutdown_grace.clone();

@@ -216,6 +216,7 @@ pub async fn replace(data: &Path, given: &str) -> Result<()> {
             data.display()
         );
     };
+
     let servers = Servers::parse(given).all();
     if servers.is_empty() {
         bail!("--server is empty: expected HOST:PORT, or several with commas between them");
@@ -224,6 +225,7 @@ pub async fn replace(data: &Path, given: &str) -> Result<()> {
     if servers == before.servers {
         return Ok(());
     }
+
     let (ca_pem, keys) = node_identity(data)?;
     if let Err(NoAnswer { why, .. }) = reach(&access(&before.cluster_name, &servers, &ca_pem, &keys)).await {
         bail!(
@@ -232,6 +234,7 @@ pub async fn replace(data: &Path, given: &str) -> Result<()> {
             before.servers.join(", ")
         );
     }
+
     let after = Enrolled { servers, ..before };
     after.save(data)?;
     terminal::note(&format!(

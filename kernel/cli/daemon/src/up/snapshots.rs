@@ -73,16 +73,19 @@ impl ScheduleArgs {
             self.snapshot_s3.is_some() || config == s3::Config::default(),
             "the flags --s3-… need --snapshot-s3"
         );
+
         let every = match self.snapshot_every {
             Some(Interval::Off) => return Ok(None),
             Some(Interval::Every(time)) => time,
             None => DEFAULT_INTERVAL,
         };
+
         let dir = self.snapshot_dir.unwrap_or_else(|| data.join(DIRECTORY));
         ensure!(
             dir.iter().all(|part| part != "s3:"),
             "--snapshot-dir is a directory: give a bucket as --snapshot-s3"
         );
+
         Ok(Some(SnapshotSchedule {
             every,
             keep: usize::from(self.snapshot_keep),

@@ -116,6 +116,7 @@ fn object(kind: &str, generator: &Generator, options: &GeneratorOptions, directo
 /// Reads the data of all sources.
 fn gather(generator: &Generator, directory: &Directory) -> Result<Data> {
     let mut data = Data::new();
+
     let envs = generator
         .envs
         .iter()
@@ -129,6 +130,7 @@ fn gather(generator: &Generator, directory: &Directory) -> Result<Data> {
             insert(key, value.as_bytes().to_vec(), &mut data).at(|| format!("in {name}"))?;
         }
     }
+
     for (index, literal) in generator.literals.iter().enumerate() {
         // The text is not repeated: it may be a password.
         let Some((key, value)) = literal.split_once('=') else {
@@ -136,6 +138,7 @@ fn gather(generator: &Generator, directory: &Directory) -> Result<Data> {
         };
         insert(key, unquoted(value).as_bytes().to_vec(), &mut data)?;
     }
+
     for file in &generator.files {
         let (key, path) = match file.split_once('=') {
             Some((key, path)) if !path.contains('=') => (key, path),

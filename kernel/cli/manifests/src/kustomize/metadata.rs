@@ -108,6 +108,7 @@ fn add_labels(labels: &Texts, to_selectors: bool, to_templates: bool, resource: 
     if !to_selectors {
         return;
     }
+
     let kind = resource.kind().to_owned();
     let value = &mut resource.manifest.value;
     let created = match kind.as_str() {
@@ -120,6 +121,7 @@ fn add_labels(labels: &Texts, to_selectors: bool, to_templates: bool, resource: 
     if let Some(selector) = created {
         extend(selector, labels);
     }
+
     let mut add = |selector: &mut Value| {
         if let Some(selector) = selector.as_object_mut() {
             extend(selector, labels);

@@ -82,6 +82,7 @@ impl Build {
         if self.kustomizations > MAX_KUSTOMIZATIONS {
             refuse!(Invalid, "the kustomization has more than {MAX_KUSTOMIZATIONS} bases");
         }
+
         let (kustomization, source) = Kustomization::read(directory)?;
         let mut resources = Resources::default();
         for (field, name) in kustomization.bases() {
@@ -99,12 +100,14 @@ impl Build {
                 }
             }
         }
+
         generators::run(&kustomization, &source, directory, &mut resources)?;
         patches::run(&kustomization.early_patches(), &source, directory, &mut resources)?;
         metadata::run(&kustomization, &mut resources);
         patches::run(&kustomization.late_patches(), &source, directory, &mut resources)?;
         images::set_replicas(&kustomization.replicas, &source, &mut resources)?;
         images::run(&kustomization.images, &mut resources);
+
         resources.check_unique().at(|| source.place("namespace"))?;
         Ok(resources)
     }

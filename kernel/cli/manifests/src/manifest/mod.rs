@@ -153,6 +153,7 @@ impl Files {
             }
             return Ok(manifests.clone());
         }
+
         let mut manifests = Vec::new();
         let mut stdin_read = false;
         for name in &self.filename {
@@ -171,6 +172,7 @@ impl Files {
                 }
             }
         }
+
         if manifests.is_empty() && !self.filename.is_empty() {
             return Err(ManifestError::NoObjects(self.filename.join(", ")));
         }

@@ -122,6 +122,7 @@ fn into_value(tree: Spanned<Node>, path: String, positions: &mut SourcePositions
     } else {
         tree.referenced
     };
+
     let value = match tree.value {
         Node::Scalar(value) => value,
         Node::List(items) => {
@@ -145,6 +146,7 @@ fn into_value(tree: Spanned<Node>, path: String, positions: &mut SourcePositions
             Value::Object(map)
         }
     };
+
     positions.at.insert(path, (mark.line().max(1), mark.column().max(1)));
     value
 }

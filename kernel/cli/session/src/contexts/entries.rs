@@ -54,16 +54,19 @@ impl Contexts {
     pub fn conflict(&self, access: &Access, user: &str) -> Option<String> {
         let name = &access.context;
         let pem = |data: &str| decode(data).unwrap_or_default();
+
         let cluster = self.clusters.iter().find(|known| known.name == *name);
         if cluster
             .is_some_and(|known| !share_authority(&pem(&known.cluster.certificate_authority_data), &access.ca_pem))
         {
             return Some(format!("cluster named \"{name}\""));
         }
+
         let context = self.contexts.iter().find(|known| known.name == *name);
         if context.is_some_and(|known| known.context.cluster != *name || known.context.user != user) {
             return Some(format!("context named \"{name}\""));
         }
+
         let known_user = self.users.iter().find(|known| known.name == user);
         // Such a context would send our credentials to its cluster, or its own to ours.
         let would_complete = |other: &Context| match (other.cluster == *name, other.user == user) {
@@ -77,6 +80,7 @@ impl Contexts {
                 other.name
             ));
         }
+
         let stored = pem(&known_user?.user.client_certificate_data);
         let subject = |pem: &str| Certificate::of_pem(pem).ok().map(|certificate| certificate.user);
         let is_renewed =

@@ -59,11 +59,13 @@ impl Contexts {
         let _lock = lock(&create_directory(path)?);
         let source = read_text(path)?;
         let before = Self::parse(&source).map_err(|why| invalid(path, &why))?;
+
         let mut after = before.clone();
         let result = change(&mut after)?;
         if after == before {
             return Ok(result);
         }
+
         let old = serde_json::to_value(&before)?;
         let new = serde_json::to_value(&after)?;
         // An edit may mean something else than intended, as within an anchor that another entry uses.
@@ -80,6 +82,7 @@ impl Contexts {
                 edit::with_comments_of(&source, &after.to_text()?)
             }
         };
+
         let has_new_key = after
             .keys()
             .any(|key| !key.is_empty() && before.keys().all(|known| known != key));

@@ -157,17 +157,20 @@ impl Connection {
             tty,
             detach_keys,
         } = self.streams;
+
         let mut interrupts = Interrupts::catch()?;
         let mut resized = tty::Resizes::watch()?;
         let _raw = tty
             .then(tty::RawMode::enter)
             .transpose()
             .context("cannot set up the terminal")?;
+
         let (acknowledge, acknowledged) = std::sync::mpsc::channel();
         let keys = tty.then_some(detach_keys);
         let input = input::send(stdin, keys, self.requests.clone(), acknowledged);
         let output = receive(self.responses, stdout, acknowledge, session);
         tokio::pin!(input, output);
+
         loop {
             let request = tokio::select! {
                 end = &mut output => return end,
@@ -221,6 +224,7 @@ async fn receive(
             _ => Ok(()),
         })
     });
+
     let read = async move {
         let lost = |status| session.error(status).context("the session has ended early");
         while let Some(response) = responses.message().await.map_err(lost)? {
@@ -235,6 +239,7 @@ async fn receive(
         }
         bail!("the server has shut down and ended the session")
     };
+
     // Output that came before an error is still written.
     let (end, ()) = tokio::try_join!(async { anyhow::Ok(read.await) }, async { write.await? })?;
     end

@@ -134,15 +134,18 @@ impl Session {
         let mut attempts = 0;
         let mut is_electing = false;
         let mut delay = MIN_RETRY_DELAY;
+
         loop {
             let FailedCall { error, was_sent } = match self.call(call()).await {
                 Ok(response) => return Ok(response),
                 Err(failed) => failed,
             };
+
             let is_unavailable = failure::reason(&error) == Some(Reason::Unavailable);
             if !(is_unavailable || error.is::<UnusableServer>()) || (was_sent && !is_idempotent) {
                 return Err(error);
             }
+
             attempts += 1;
             is_electing |= servers > 1 && is_unavailable && !error.is::<Unreachable>();
             let enough = if is_unavailable {
@@ -153,6 +156,7 @@ impl Session {
             if attempts >= enough && !(is_electing && began.elapsed() < ELECTION_TIMEOUT) {
                 return Err(error);
             }
+
             tracing::debug!(%error, ?delay, "trying again");
             self.switch_server();
             tokio::time::sleep(delay).await;

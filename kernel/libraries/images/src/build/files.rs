@@ -60,12 +60,14 @@ impl<'a> Packing<'a> {
     fn add(&mut self, path: &'a Path, entry: &'a FileEntry) -> Result<()> {
         let failed = |error| ImageError::io("packing", path, error);
         folder::check_name(path.file_name().unwrap_or_default(), path)?;
+
         let names = entry.extended.keys().map(|name| format!("SCHILY.xattr.{name}"));
         let names: Vec<String> = names.collect();
         let values = entry.extended.values().map(Vec::as_slice);
         self.layer
             .append_pax_extensions(names.iter().map(String::as_str).zip(values))
             .map_err(failed)?;
+
         let added = match &entry.kind {
             FileKind::Directory => {
                 let mut header = header(EntryType::Directory, entry);

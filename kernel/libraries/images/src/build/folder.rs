@@ -123,6 +123,7 @@ fn add(layer: &mut Layer, folder: &Path, inner: &Path) -> Result<bool> {
     let found = fs::symlink_metadata(path).map_err(failed)?;
     let mode = found.permissions().mode() & 0o7777;
     let kind = found.file_type();
+
     if kind.is_dir() {
         let mut header = header(EntryType::Directory, mode, 0);
         // Readers that look at names only recognise a directory by its slash.

@@ -139,12 +139,14 @@ fn gather(blobs: &Blobs, application: &Application, layers: &[Descriptor], dir: 
         FileSource::Inline(_) => None,
     };
     let mut missing: HashSet<Digest> = sources.filter_map(digest).collect();
+
     // Only the image's own layers count: other blobs of the store belong to other images.
     for layer in layers {
         if missing.remove(&layer.digest) {
             fs::copy(blobs.path(&layer.digest), dir.join(layer.digest.hex())).map_err(failed)?;
         }
     }
+
     for layer in layers.iter().filter(|layer| layer.media_type == SPIN_ARCHIVE) {
         let what = format!("layer {}", layer.digest);
         unpack::each_item(blobs.open_blob(&layer.digest)?, &what, &mut |_, item| {
@@ -160,6 +162,7 @@ fn gather(blobs: &Blobs, application: &Application, layers: &[Descriptor], dir: 
             Ok(!missing.is_empty())
         })?;
     }
+
     match missing.iter().next() {
         Some(digest) => Err(spin::malformed(format!("no layer has the file {digest}"))),
         None => Ok(()),

@@ -48,6 +48,7 @@ impl Names {
             }
             Err(error) => return Err(ImageError::io("opening", &path, error)),
         }
+
         let damaged = |reason: String| {
             let advice = "move the file aside; the images must then be pulled or loaded again";
             ImageError::malformed(format!("image index {}", path.display()), format!("{reason}; {advice}"))
@@ -59,6 +60,7 @@ impl Names {
                 contents.version
             )));
         }
+
         let images = contents
             .images
             .into_iter()

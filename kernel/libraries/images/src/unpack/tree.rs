@@ -143,6 +143,7 @@ impl Tree {
             let reason = format!("a hard link to {shown:?}, {reason}");
             ImageError::unsafe_entry(&path.join(), reason)
         };
+
         let clean = EntryPath::parse_target(target).map_err(|_| refuse("which leads out of the layer"))?;
         let Some((target_parent, target_name)) = clean.split() else {
             return Err(refuse("which is the root directory"));
@@ -154,6 +155,7 @@ impl Tree {
             Errno::LOOP => refuse("whose path has a loop of symbolic links"),
             _ => refuse("which this layer does not have"),
         })?;
+
         let name = self.clear(path)?;
         let linked = linkat(
             &target_dir,
@@ -183,6 +185,7 @@ impl Tree {
             EntryType::Block => FileType::BlockDevice,
             _ => FileType::Fifo,
         };
+
         let name = self.clear(path)?;
         let parent = self.parent();
         let make = || {

@@ -171,6 +171,7 @@ impl AccessArgs {
         let Some((issuer_url, client_id)) = self.oidc_issuer_url.zip(self.oidc_client_id) else {
             return Ok(None);
         };
+
         let read = |path: PathBuf| {
             let wrong = || {
                 format!(
@@ -181,6 +182,7 @@ impl AccessArgs {
             let pem = read_small(&path, MAX_CA_FILE).with_context(wrong)?;
             pem.filter(|pem| pem.contains("BEGIN CERTIFICATE")).with_context(wrong)
         };
+
         let name = self.oidc_username_claim;
         let prefix = match self.oidc_username_prefix.as_deref().unwrap_or_default() {
             "" if name != "email" => format!("{issuer_url}#"),
@@ -196,6 +198,7 @@ impl AccessArgs {
             }),
             ..UserMapping::default()
         };
+
         Ok(Some(OidcConfig {
             issuer_url,
             discovery_url: None,
