@@ -120,6 +120,7 @@ impl AppArmor {
         // With a later ABI the kernel would deny the operations that it has learnt to mediate since.
         let has_abi = self.root.join("etc/apparmor.d/abi/3.0").exists();
         let abi = if has_abi { "abi <abi/3.0>,\n" } else { "" };
+
         let run = || {
             let mut child = Command::new(parser)
                 .args([mode, "--skip-cache"])
@@ -133,6 +134,7 @@ impl AppArmor {
             }
             child.wait_with_output()
         };
+
         let why = match run() {
             Ok(output) if output.status.success() => return Ok(()),
             Ok(output) => {

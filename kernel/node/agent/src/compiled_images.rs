@@ -85,6 +85,7 @@ impl CompiledImages {
                 .map(|one| (Some(one.settings.id.clone()), one.module_path.clone()))
                 .collect(),
         };
+
         let cell = self.kinds.lock().entry(prepared.digest()).or_default().clone();
         let images = self.clone();
         let begun = Instant::now();
@@ -97,6 +98,7 @@ impl CompiledImages {
             }
             Ok::<_, CannotRun>(kind)
         }));
+
         if let Ok(kind) = timeout(ANNOUNCE_AFTER, &mut kind).await {
             return kind.map(|checked| Some(checked.kind));
         }
@@ -110,9 +112,11 @@ impl CompiledImages {
             Some(id) => format!("component {id:?}: {reason}"),
             None => reason,
         };
+
         let mut kind = Kind::Server;
         let mut warnings = Vec::new();
         let mut has_compiled = false;
+
         // All are checked first, since that takes a fraction of the time of a compilation.
         for (id, path) in modules {
             let checked = check(path).map_err(|reason| CannotRun(named(id, reason)))?;
@@ -125,6 +129,7 @@ impl CompiledImages {
             }
             warnings.extend(checked.warning.map(|warning| named(id, warning)));
         }
+
         for (id, path) in modules {
             match sampan_wasm::precompile(&self.compiler, path, digest_of(path).as_deref(), &self.cache) {
                 Ok(was_missing) => has_compiled |= was_missing,
@@ -132,6 +137,7 @@ impl CompiledImages {
                 Err(error) => return Err(CannotRun(named(id, error.to_string()))),
             }
         }
+
         let warning = (!warnings.is_empty()).then(|| bounded(warnings.join("; ")));
         Ok((Checked { kind, warning }, has_compiled))
     }

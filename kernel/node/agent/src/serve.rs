@@ -130,6 +130,7 @@ fn on(
     let anonymous = AnonymousConnections::new(MAX_ANONYMOUS, ANONYMOUS_IDLE_TIMEOUT);
     let incoming = incoming.with_http1().with_limit(anonymous.clone());
     let incoming = Box::pin(incoming.map(Ok));
+
     let calls = Routes::new(OwnCertificateServer::new(certificate::OwnCertificateService {
         node: node.clone(),
     }))
@@ -142,11 +143,13 @@ fn on(
         kubelet: kubelet.clone(),
     }))
     .prepare();
+
     let service = Dispatcher {
         calls,
         kubelet,
         anonymous,
     };
+
     let server = Server::builder()
         .accept_http1(true)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
@@ -154,6 +157,7 @@ fn on(
         .max_frame_size(rpc::MAX_FRAME_SIZE)
         .initial_stream_window_size(rpc::REQUEST_WINDOW)
         .initial_connection_window_size(rpc::REQUEST_WINDOW);
+
     Ok(Box::pin(async move {
         if let Err(error) = grpc::serve(server, grpc::Service::new(service), incoming, None).await {
             sampan_tasks::supervision::fail(format!("the node stopped serving logs and images: {error}"));

@@ -33,6 +33,7 @@ impl Failures {
         if all.len() > MAX_OF_SOURCE {
             all = sample(&all);
         }
+
         for Failure {
             kind,
             namespace,
@@ -47,6 +48,7 @@ impl Failures {
                 text.retain(|character| !character.is_control());
             }
         }
+
         self.0.send_if_modified(|known| {
             let known = known.entry(source).or_default();
             for Failure {

@@ -127,6 +127,7 @@ async fn watch_once(
     // The call is boxed, so that an idle watch has no room for it.
     let (connection, mut stream) = Box::pin(open(plane, request)).await?;
     let mut pending = PendingEvents::new(request);
+
     let reading = async {
         let mut bytes = 0_u64;
         while let Some(event) = stream.message().await? {
@@ -141,6 +142,7 @@ async fn watch_once(
             if !events.is_empty() && revisions.send(events).await.is_err() {
                 return Ok(());
             }
+
             request.revision = request.revision.max(event.revision);
             request.digest = Some(pending.digest.0);
             plane.watch_counts().update(resource_of(request), |count| {
@@ -150,6 +152,7 @@ async fn watch_once(
         }
         Err(ApiError::unavailable("the control plane ended the watch"))
     };
+
     let ended = plane.on_connection(connection, reading).await;
     ended.inspect_err(|error| plane.failed(connection, error))
 }

@@ -35,11 +35,13 @@ impl Devices {
     ) -> Result<Vec<String>, DeviceError> {
         let mut warnings = Vec::from_iter(nvidia::add_gpus(&self.config, &mut edits, spec, to.is_nvidia));
         let mut edits = cdi::resolve(&self.config.cdi, edits)?;
+
         for (name, value) in edits.env.iter().filter(|(name, _)| !to.variables.contains(name)) {
             let prefix = format!("{name}=");
             spec.env.retain(|line| !line.starts_with(&prefix));
             spec.env.push(format!("{prefix}{value}"));
         }
+
         for mount in edits
             .mounts
             .extract_if(.., |mount| to.mounts.contains(&PathBuf::from(&mount.target)))
@@ -49,6 +51,7 @@ impl Devices {
                 mount.target
             ));
         }
+
         let given = devices(&edits, spec, to)?;
         let mounted = edits.mounts.iter().flat_map(|mount| within(mount, &given));
         for device in given.iter().map(|(_, device)| device.clone()).chain(mounted) {
@@ -56,6 +59,7 @@ impl Devices {
                 spec.devices.push(device);
             }
         }
+
         add_mounts(spec, edits.mounts);
         spec.user.additional_gids.extend(edits.groups);
         spec.hooks = (!edits.hooks.is_empty()).then(|| Hooks {

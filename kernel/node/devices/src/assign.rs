@@ -152,10 +152,12 @@ impl Devices {
         let missing = || DeviceError::NoPlugin(resource.to_owned());
         let lock = self.resources.lock().get(resource).map(|found| found.assigning.clone());
         let assigning = lock.ok_or_else(missing)?.lock_owned().await;
+
         let of = request.clone();
         let name = resource.to_owned();
         let uses = self.blocking(move |devices| devices.uses(&of, &name)).await?;
         let (mut plugin, healthy) = self.healthy(resource).ok_or_else(missing)?;
+
         let assignment = match uses.own.clone() {
             Some(own) => own,
             None => {
@@ -169,6 +171,7 @@ impl Devices {
                 let answer = call(resource, "Allocate", plugin.client.allocate(asked)).await?;
                 let answer = answer.container_responses.into_iter().next();
                 let answer = answer.ok_or_else(|| failure(resource, "Allocate", "its answer is empty"))?;
+
                 let new = Assignment {
                     container: request.container.clone(),
                     is_init: request.is_init,
@@ -177,6 +180,7 @@ impl Devices {
                     boot: self.config.boot.clone(),
                     edits: answer.into(),
                 };
+
                 let file = self.record_of(&request.pod);
                 let stored = new.clone();
                 self.blocking(move |devices| {
@@ -191,6 +195,7 @@ impl Devices {
                 new
             }
         };
+
         if plugin.options.pre_start_required {
             let mut ids = tonic::Request::new(DeviceIds { ids: assignment.ids });
             // The kubelet tells plugins the deadline of this call.
@@ -258,6 +263,7 @@ async fn choose(
             free: free.len(),
         });
     }
+
     let mut preferred = BTreeSet::new();
     let must_include: Vec<String> = free.iter().filter(|id| uses.reusable.contains(*id)).cloned().collect();
     if plugin.options.get_preferred_allocation_available && must_include.len() < wanted {
@@ -272,6 +278,7 @@ async fn choose(
         let answer = call(resource, "GetPreferredAllocation", asked).await?;
         preferred.extend(answer.container_responses.into_iter().flat_map(|one| one.ids));
     }
+
     free.sort_by_key(|id| (!uses.reusable.contains(id), !preferred.contains(id)));
     free.truncate(wanted);
     Ok(free)

@@ -102,6 +102,7 @@ fn add(edits: &mut Edits, from: &ContainerEdits, name: &str) -> Result<(), Devic
         name: name.to_owned(),
         why,
     };
+
     if !from.net_devices.is_empty() {
         return Err(refused("nodes do not move network devices into pods".to_owned()));
     }
@@ -114,12 +115,14 @@ fn add(edits: &mut Edits, from: &ContainerEdits, name: &str) -> Result<(), Devic
             hook.path
         )));
     }
+
     edits.hooks.extend_from_slice(&from.hooks);
     edits.nodes.extend_from_slice(&from.device_nodes);
     let variables = from.env.iter().filter_map(|line| line.split_once('='));
     edits
         .env
         .extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+
     for mount in &from.mounts {
         if !matches!(mount.r#type.as_str(), "" | "bind" | "none") {
             return Err(refused(format!(
@@ -132,6 +135,7 @@ fn add(edits: &mut Edits, from: &ContainerEdits, name: &str) -> Result<(), Devic
             .mounts
             .push(bind(mount.host_path.clone(), mount.container_path.clone(), readonly));
     }
+
     edits
         .groups
         .extend(from.additional_gids.iter().filter(|group| **group != 0));

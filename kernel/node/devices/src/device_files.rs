@@ -67,6 +67,7 @@ impl DeviceNode {
         if !matches!(kind, FileType::CharacterDevice | FileType::BlockDevice) {
             return Err(io::Error::other("expected a character or block device"));
         }
+
         let number = match self.major {
             0 if FileType::from_raw_mode(found()?.mode()) != kind => {
                 return Err(io::Error::other("the node's file has another type"));
@@ -74,12 +75,14 @@ impl DeviceNode {
             0 => found()?.rdev(),
             major => makedev(major, self.minor),
         };
+
         let on_node = |id: u32| match ids {
             Some((_, count)) if id >= count => {
                 Err(io::Error::other(format!("the pod's user namespace has no id {id}")))
             }
             _ => Ok(Some(ids.map_or(0, |(first, _)| first) + id)),
         };
+
         let mode = self
             .file_mode
             .unwrap_or_else(|| found().map_or(0o666, |found| found.mode()));

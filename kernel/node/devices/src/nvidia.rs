@@ -16,12 +16,14 @@ pub(crate) fn add_gpus(config: &Config, edits: &mut Edits, spec: &ContainerSpec,
     if edits.cdi.iter().any(|name| name.contains(KIND)) {
         return None;
     }
+
     let assigned = edits.env.get(VARIABLE).map(String::as_str);
     let own = spec
         .env
         .iter()
         .rev()
         .find_map(|line| line.strip_prefix(VARIABLE)?.strip_prefix('='));
+
     let ids: Vec<&str> = match assigned.or(own.filter(|_| has_handler))? {
         "" | "void" | "none" => return None,
         _ if !has_handler => {
@@ -42,6 +44,7 @@ pub(crate) fn add_gpus(config: &Config, edits: &mut Edits, spec: &ContainerSpec,
         }
         list => list.split(',').map(str::trim).collect(),
     };
+
     let name = |id: &str| {
         if id.contains('=') {
             id.to_owned()

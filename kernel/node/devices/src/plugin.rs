@@ -111,10 +111,12 @@ impl Devices {
             client.get_device_plugin_options(Empty {}),
         )
         .await?;
+
         // A plugin in Go answers only with its first list, which may take any time.
         let failed = |status: Status| failure(name, "ListAndWatch", status.message());
         let mut lists = client.list_and_watch(Empty {}).await.map_err(failed)?.into_inner();
         let plugin = Plugin { client, options };
+
         while let Some(list) = lists.message().await.map_err(failed)? {
             self.update(name, registration, |resource| {
                 resource.nodes = list
@@ -127,6 +129,7 @@ impl Devices {
                 resource.plugin = Some(plugin.clone());
             });
         }
+
         Ok(())
     }
 }

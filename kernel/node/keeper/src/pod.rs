@@ -73,6 +73,7 @@ impl Pod {
                 "it has {count} pairs of address and port, and {most} are the limit"
             )));
         }
+
         let open = |address: &SocketAddr| -> rustix::io::Result<OwnedFd> {
             let family = if address.is_ipv4() {
                 AddressFamily::INET
@@ -91,6 +92,7 @@ impl Pod {
             Source::Listener(number).watch(epoll, &socket)?;
             Ok(socket)
         };
+
         let opened = addresses
             .iter()
             .map(|address| open(address).doing(|| format!("cannot listen on {address}")));

@@ -109,6 +109,7 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
                 .map(|container| row(node, &meter, pod, container, now)),
         );
     }
+
     page.text.reserve(rows.len() * ROW_BYTES);
     page.metric(
         COUNTER,
@@ -121,18 +122,22 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
             row.usage.cpu_micros.map(seconds),
         );
     }
+
     for &(kind, name, help, value, unit) in METRICS {
         page.metric(kind, name, help);
         for row in &rows {
             page.add(&row.labels, value(row).map(|value| value as f64 / unit));
         }
     }
+
     disks(&mut page, &rows);
     network(&mut page, pods);
+
     page.metric(GAUGE, "machine_cpu_cores", "Logical cores of the machine.");
     page.add("", node.milli_cpu as f64 / 1e3);
     page.metric(GAUGE, "machine_memory_bytes", "Memory of the machine.");
     page.add("", node.memory as f64);
+
     page.text
 }
 

@@ -20,6 +20,7 @@ pub fn logs(node: &Node, path: &str, query: &str) -> Result<Response, Refusal> {
         pod,
         container,
     } = find(node, path)?;
+
     let is_set = |name| last(query, name).is_some_and(|text| text != "0" && !text.eq_ignore_ascii_case("false"));
     let limit = parsed::<usize>(query, "limitBytes")?;
     let seconds = parsed::<u32>(query, "sinceSeconds")?;
@@ -28,12 +29,14 @@ pub fn logs(node: &Node, path: &str, query: &str) -> Result<Response, Refusal> {
         let message = "limitBytes and sinceSeconds must be above 0, and sinceSeconds excludes sinceTime";
         return Err((StatusCode::UNPROCESSABLE_ENTITY, message.to_owned()));
     }
+
     if last(query, "stream").is_some_and(|stream| stream != "All") {
         return Err((
             StatusCode::BAD_REQUEST,
             "stdout and stderr are only read together".to_owned(),
         ));
     }
+
     let request = rpc::LogsRequest {
         namespace,
         pod,
@@ -50,6 +53,7 @@ pub fn logs(node: &Node, path: &str, query: &str) -> Result<Response, Refusal> {
         since_time,
         ..rpc::LogsRequest::default()
     };
+
     let chunks = node
         .agent
         .logs(request)

@@ -129,12 +129,14 @@ impl KubeletApi {
             }
             return containers::checkpoint(&self.node, container, query).await;
         }
+
         if !matches!(request.method, Method::GET | Method::HEAD) {
             return Err((StatusCode::METHOD_NOT_ALLOWED, "method not allowed: use GET".to_owned()));
         }
         if let Some(container) = path.strip_prefix("/containerLogs/") {
             return containers::logs(&self.node, container, query);
         }
+
         let metrics = sampan_metrics::CONTENT_TYPE;
         let (kind, text) = match path {
             "/healthz/ping" => (PLAIN, Some("ok".to_owned())),
@@ -170,6 +172,7 @@ impl KubeletApi {
                 return Err((StatusCode::NOT_FOUND, message));
             }
         };
+
         let text = text.ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, "the agent is shutting down".to_owned()))?;
         Ok(response::text(kind, text))
     }

@@ -51,16 +51,19 @@ fn open(dir: &Path, name: &str) -> io::Result<Entry> {
         // The node's first container creates it.
         return Ok(Entry::Listing(String::new()));
     }
+
     let dir = dir.canonicalize()?;
     let path = dir.join(name.trim_start_matches('/')).canonicalize().ok();
     let path = path.filter(|path| path.starts_with(&dir) && (path.is_file() || path.is_dir()));
     let path = path.ok_or(io::ErrorKind::NotFound)?;
+
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let file = File::from(openat2(CWD, &path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)?);
     let metadata = file.metadata()?;
     if metadata.is_file() {
         return Ok(Entry::File(file, metadata.len()));
     }
+
     let mut lines = Vec::new();
     for entry in Dir::new(file)?.take(MAX_ENTRIES) {
         let entry = entry?;
@@ -70,6 +73,7 @@ fn open(dir: &Path, name: &str) -> io::Result<Entry> {
             lines.push(format!("<a href=\"{name}{slash}\">{name}{slash}</a>\n"));
         }
     }
+
     lines.sort();
     Ok(Entry::Listing(format!(
         "<!doctype html>\n<pre>\n{}</pre>\n",

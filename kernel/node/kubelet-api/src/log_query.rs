@@ -58,6 +58,7 @@ impl Query {
                 _ => {}
             }
         }
+
         match (query.services.len(), query.files.len(), query.options.len()) {
             (1..=MAX_SERVICES, 0, _) | (0, 0..=1, 0) => Ok(query),
             _ => Err(format!(
@@ -109,6 +110,7 @@ async fn journal(query: &Query) -> io::Result<Option<pipe::Receiver>> {
             .kill_on_drop(true);
         command
     };
+
     let turn = TURNS.acquire().await;
     let known = match timeout(TIMEOUT, journalctl().arg("--field=_SYSTEMD_UNIT").output()).await? {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -121,6 +123,7 @@ async fn journal(query: &Query) -> io::Result<Option<pipe::Receiver>> {
     {
         return Ok(None);
     }
+
     let (output, input) = io::pipe()?;
     let mut child = journalctl()
         .args(["--utc", "--output=short-precise"])
@@ -129,6 +132,7 @@ async fn journal(query: &Query) -> io::Result<Option<pipe::Receiver>> {
         .stderr(input.try_clone()?)
         .stdout(input)
         .spawn()?;
+
     sampan_tasks::spawn(async move {
         let _ = timeout(TIMEOUT, child.wait()).await;
         drop(turn);

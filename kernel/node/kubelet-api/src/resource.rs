@@ -60,6 +60,7 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
             starts.push(container.started);
         }
     }
+
     let (micros, bytes) = machine::usage();
     let of_node = vec![Row {
         labels: String::new(),
@@ -70,6 +71,7 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
     for (names, rows) in NAMES.into_iter().zip([&of_node, &of_pods, &of_containers]) {
         add(&mut page, names, rows);
     }
+
     page.metric(
         GAUGE,
         "container_start_time_seconds",
@@ -78,15 +80,18 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
     for (row, started) in of_containers.iter().zip(starts) {
         page.add(&row.labels, started as f64 / 1e3);
     }
+
     page.metric(GAUGE, "container_swap_limit_bytes", "Swap that the container may use.");
     for (row, container) in of_containers.iter().zip(pods.iter().flat_map(|pod| &pod.containers)) {
         page.add(&row.labels, container.limits.swap as f64);
     }
+
     page.metric(
         GAUGE,
         "resource_scrape_error",
         "1 if the machine could not be measured.",
     );
     page.add("", f64::from(u8::from(micros.is_none() || bytes.is_none())));
+
     page.text
 }

@@ -78,6 +78,7 @@ pub fn text(node: &Node, pods: &[Pod], history: &History, claims: Option<&ClaimS
         before,
         rates: HashMap::new(),
     };
+
     let details = claims.map(|claims| {
         let mut dirs = Vec::new();
         for pod in pods {
@@ -91,10 +92,12 @@ pub fn text(node: &Node, pods: &[Pod], history: &History, claims: Option<&ClaimS
             disk: file_system_stats(&node.data).map(|disk| summary.disk(&disk)),
         }
     });
+
     let whole = stats::Summary {
         node: summary.machine(details.as_ref()),
         pods: pods.iter().map(|pod| summary.pod(pod, details.as_ref())).collect(),
     };
+
     *history.rates.lock() = summary.rates;
     serde_json::to_string(&whole).unwrap_or_default()
 }
@@ -120,6 +123,7 @@ impl<'a> Summary<'a> {
             Some(name) => (self.meter.swap(name, usage), None),
             None => machine::swap().unzip(),
         };
+
         stats::Usage {
             start_time: time(started),
             cpu: usage.cpu_micros.map(|micros| self.cpu(key, started, micros, cpu)),
@@ -230,6 +234,7 @@ impl<'a> Summary<'a> {
                 logs,
             });
         }
+
         let usage = node.agent.usage(&self.meter, &pod.uid, &pod.cgroup);
         let counters = details.and_then(|details| details.interfaces.of_pod(pod.veth.as_deref()));
         stats::Pod {

@@ -97,6 +97,7 @@ impl HostNetwork {
             retry: Some(Instant::now()),
             refused_since: None,
         };
+
         if network.start_missing() {
             network.firewall.allow();
             if let Err(error) = direct::clear(range.gateway().v4) {
@@ -223,6 +224,7 @@ impl HostNetwork {
         if !self.stale && ops.is_empty() && pods.is_empty() {
             return;
         }
+
         let was_stale = self.stale;
         let done = if self.is_closed && !self.pods.is_empty() {
             if self.stale {
@@ -240,6 +242,7 @@ impl HostNetwork {
             self.has_repaired |= first.as_ref().is_ok_and(|first| first.repaired);
             first.and_then(|_| kernel.change(ops))
         };
+
         match done {
             Ok(done) => {
                 (self.stale, self.refused_since) = (false, None);

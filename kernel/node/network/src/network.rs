@@ -273,6 +273,7 @@ fn forward_reports(
                     Err(RecvError::Closed) => return,
                 },
             };
+
             if inputs.send(event).is_err() {
                 return;
             }

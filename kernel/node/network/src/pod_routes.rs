@@ -50,19 +50,23 @@ impl PodRoutes {
         node: Addresses,
     ) -> Option<Checked> {
         self.due.take_if(|due| *due <= Instant::now())?;
+
         let read = |file: &str| fs::read_to_string(format!("/proc/thread-self/net/{file}"));
         let routed = routed(&read("route").ok()?, &read("ipv6_route").unwrap_or_default());
         let earlier = std::mem::take(&mut self.suspects);
         let mut checked = Checked::default();
+
         for pod in pods.filter(|pod| pod.addresses.iter().any(|address| !routed.contains(&address))) {
             let since = earlier.get(&pod.uid).copied().unwrap_or_else(Instant::now);
             self.suspects.insert(pod.uid.clone(), since);
             self.suspect();
+
             // A shared interface outlives its pods, so a restored route would stay behind after a pod's end.
             let is_shared = pod.interface != interfaces::interface_name(owner, &pod.uid);
             if since.elapsed() < if is_shared { TEARDOWN_TIME } else { DELAY } {
                 continue;
             }
+
             match interfaces::restore(owner, &pod.interface, &pod.uid, node, pod.addresses) {
                 Ok(()) => {
                     checked.has_repaired = true;
@@ -79,6 +83,7 @@ impl PodRoutes {
                 }
             }
         }
+
         Some(checked)
     }
 }

@@ -55,6 +55,7 @@ impl Tampering {
                 report(Suspect::Table);
             }
         };
+
         let of_routing = move |message: Option<&[u8]>| {
             if message.is_none_or(|message| may_break_routing(message, &overlay)) {
                 on_suspicion(Suspect::Everything);
@@ -62,6 +63,7 @@ impl Tampering {
                 on_suspicion(Suspect::Pods);
             }
         };
+
         let routing = mask(&[
             libc::RTNLGRP_LINK,
             libc::RTNLGRP_IPV4_IFADDR,
@@ -76,6 +78,7 @@ impl Tampering {
             notifications::follow(libc::NETLINK_NETFILTER, tables, Box::new(of_tables)),
             notifications::follow(libc::NETLINK_ROUTE, routing, Box::new(of_routing)),
         ];
+
         let warn = |error: &std::io::Error| {
             tracing::warn!(%error, "changes of the network by other programs will be noticed late");
         };

@@ -27,6 +27,7 @@ impl ObjectIndex {
             let custom = |_| Key::new(resource, &object.metadata.namespace, &object.metadata.name);
             object.key().unwrap_or_else(custom)
         };
+
         match change {
             WatchEvent::Applied(object) => {
                 let key = key_of(&object);

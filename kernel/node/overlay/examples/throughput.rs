@@ -32,16 +32,19 @@ fn main() {
     if let Some(lacking) = stage::lacking() {
         return eprintln!("cannot measure: {lacking}");
     }
+
     let seconds = std::env::args().nth(1).unwrap_or_else(|| "5".to_owned());
     let lab = Lab::running(2, 1500);
     for (host, other) in [(0, 1), (1, 0)] {
         vxlan(&lab.hosts[host], &lab.hosts[other]);
     }
     until_settled(&lab.hosts[0]);
+
     println!(
         "{:<18} {:>8} {:>10} {:>8} {:>10} {:>14} {:>8}",
         "", "way", "Gb/s", "ratio", "CPU s/GB", "Gb/s, 2 CPUs", "lost"
     );
+
     for (name, arguments) in RUNS {
         let mut plain = None;
         for (way, to) in [("veth", "192.0.2.2"), ("vxlan", "10.99.0.2"), ("overlay", "10.42.2.1")] {
@@ -64,6 +67,7 @@ fn main() {
             );
         }
     }
+
     println!("{:#?}", lab.hosts[0].status("n2"));
     println!("{:#?}", lab.hosts[1].status("n1"));
 }

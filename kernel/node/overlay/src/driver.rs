@@ -206,6 +206,7 @@ impl Driver {
     fn receive(&mut self, now: Instant) -> bool {
         let mut has_more = true;
         let mut sink = |head: &[u8], parts: &[Bytes]| self.device.write(head, parts);
+
         for _ in 0..MAX_RECEIVE_CALLS {
             let mesh = &mut self.mesh;
             let received = self.network.port.receive(|received| {
@@ -221,6 +222,7 @@ impl Driver {
                     mesh.handle_datagram(now, from, to, ecn, packet);
                 }
             });
+
             has_more = received.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot receive packets");
                 false
@@ -230,6 +232,7 @@ impl Driver {
                 break;
             }
         }
+
         self.mesh.flush(&mut sink);
         has_more
     }

@@ -138,10 +138,12 @@ impl Overlay {
             has_output_threads,
             on_event,
         } = config;
+
         let port = UdpPort::new(socket).map_err(OverlayError::System)?;
         let address = port.local_addr().map_err(OverlayError::System)?;
         let transport = Transport::new(&credentials, longest_payload(mtu, address.is_ipv6())?)?;
         let tun = Tun::new(device).map_err(OverlayError::System)?;
+
         let mut mesh = Mesh::new(MeshConfig {
             name,
             ranges,
@@ -151,10 +153,12 @@ impl Overlay {
             seed: rand::random(),
         });
         mesh.set_starting(starting, Instant::now());
+
         let commands = CommandQueue::new().map_err(OverlayError::System)?;
         let network = Network::new(port, has_output_threads).map_err(OverlayError::System)?;
         let device = Device::new(tun, has_output_threads).map_err(OverlayError::System)?;
         let driver = Driver::new(mesh, network, device, commands.clone());
+
         let thread = std::thread::Builder::new().name("overlay".to_owned());
         let queue = commands.clone();
         let run = move || {
@@ -169,6 +173,7 @@ impl Overlay {
             on_event(OverlayEvent::Ended);
         };
         let thread = thread.spawn(run).map_err(OverlayError::System)?;
+
         Ok(Overlay {
             commands,
             has_output_threads,

@@ -161,6 +161,7 @@ impl UdpPort {
             };
             state.try_send((&self.socket).into(), &transmit)
         };
+
         let from = transmit.src_ip.filter(|_| self.pinned);
         match send(&self.state, from) {
             Ok(()) => true,

@@ -118,6 +118,7 @@ impl Connection {
                 }
             }
         };
+
         let write = async {
             let mut id = 0;
             while let Some((pod, request, answer)) = queue.recv().await {
@@ -132,10 +133,12 @@ impl Connection {
                 }
             }
         };
+
         tokio::select! {
             () = read => {}
             () = write => {}
         }
+
         // Before the events, so that no pod gets this keeper again.
         queue.close();
         for pod in self.pods.lock().values_mut() {

@@ -98,6 +98,7 @@ async fn execute(
         path: binary.to_owned(),
         source,
     };
+
     // No code runs between fork and exec, so the start takes equally long for an agent of any size. The shim leaves the
     // session by itself. Its errors go to a file, since a pipe would break when the agent ends.
     let program = binary.to_owned();
@@ -108,11 +109,13 @@ async fn execute(
     // The thread waits until the program is executed, which must not hold up the pod's token and network.
     let spawned = spawn_blocking(spawn).await.unwrap_or_else(|error| Err(error.into()));
     let mut child = spawned.map_err(failed)?;
+
     let output = child
         .stdout
         .take()
         .ok_or_else(|| failed(io::Error::other("it has no output")))?;
     let ready = ready(output).await;
+
     if ready.is_ok() {
         // Reap the shim when it ends, for as long as this agent runs.
         tokio::spawn(async move { child.wait().await });

@@ -31,10 +31,12 @@ impl Session {
             unread: Vec::new(),
             descriptors: Vec::new(),
         };
+
         control.send(request).await;
         let Ok(Message::Reply { result, .. }) = events.next().await else {
             return Err(CallError::Gone);
         };
+
         match result {
             Outcome::Ok(Reply::Opened(opened)) if opened.descriptors.len() == events.descriptors.len() => {
                 let streams = opened

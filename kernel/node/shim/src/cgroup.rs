@@ -54,6 +54,7 @@ impl Cgroup {
     ) -> Result<(Cgroup, Vec<String>), SetupError> {
         let mut cgroup = Cgroup::default();
         let mut warnings = hierarchy.missing(limits)?;
+
         for mount in hierarchy
             .mounts
             .iter()
@@ -68,6 +69,7 @@ impl Cgroup {
                 });
                 limit::apply(&path, mount.v2, &mount.controllers, limits)
             });
+
             if let Err(error) = made {
                 let what = mount.controllers.join(", ");
                 let text = format!(
@@ -82,6 +84,7 @@ impl Cgroup {
                 warnings.push(text);
             }
         }
+
         Ok((cgroup, warnings))
     }
 
@@ -218,6 +221,7 @@ pub fn sweep(name: &str) -> io::Result<()> {
             format!("\"{name}\" is not a valid name of a pod's cgroup"),
         ));
     }
+
     let deadline = Instant::now() + Duration::from_secs(2);
     for mount in Hierarchy::detect().mounts {
         let path = mount.path.join(name);
@@ -230,6 +234,7 @@ pub fn sweep(name: &str) -> io::Result<()> {
             }
             thread::sleep(Duration::from_millis(5));
         }
+
         let mut above = Path::new(name)
             .ancestors()
             .skip(1)
@@ -237,6 +242,7 @@ pub fn sweep(name: &str) -> io::Result<()> {
         // This fails if another pod is there.
         above.try_for_each(|above| fs::remove_dir(mount.path.join(above))).ok();
     }
+
     Ok(())
 }
 

@@ -107,6 +107,7 @@ impl Container {
         let Some(open) = &mut self.streams[stream] else {
             return StreamState::Ended;
         };
+
         let mut chunk = [0; CHUNK_SIZE];
         let mut out = Vec::new();
         let flow = match read(&open.pipe, &mut chunk) {
@@ -122,12 +123,14 @@ impl Container {
             Err(Errno::AGAIN | Errno::INTR) => StreamState::Open(0),
             Err(_) => StreamState::Ended,
         };
+
         if let StreamState::Open(length) = flow {
             self.copy_output(stream, &chunk[..length]);
         } else {
             open.lines.end(now(), &mut out);
             self.streams[stream] = None;
         }
+
         if let Some(log) = &mut self.log {
             log.append(&out);
         }
@@ -167,6 +170,7 @@ impl Container {
                 Err(_) => break,
             }
         }
+
         self.launch = None;
         if self.failure.is_empty()
             && let Err(error) = self.stdio.receive_terminal()
@@ -175,12 +179,14 @@ impl Container {
             // Without its master the terminal hangs up, which the first process of a namespace ignores.
             let _ = self.signal(libc::SIGKILL);
         }
+
         if self.failure.is_empty() {
             self.open_streams();
             self.state.phase = Phase::Running;
             self.state.started_at = Some(now());
             return Some(true);
         }
+
         let what = String::from_utf8_lossy(&self.failure);
         self.state.message = format!("cannot start container \"{}\": {what}", self.state.name);
         Some(false)

@@ -76,6 +76,7 @@ impl LogFile {
         if lines.is_empty() && self.lost == 0 {
             return;
         }
+
         if self.size >= self.max_size {
             self.rotate();
         }
@@ -86,6 +87,7 @@ impl LogFile {
             self.lost += lines.len() as u64;
             return;
         };
+
         let mut note = Vec::new();
         if self.lost > 0 {
             stamp(now(), &mut note);
@@ -97,6 +99,7 @@ impl LogFile {
                 .bytes(),
             );
         }
+
         let whole = (note.len() + lines.len()) as u64;
         if file.write_all(&note).and_then(|()| file.write_all(lines)).is_ok() {
             self.size += whole;

@@ -48,6 +48,7 @@ pub fn claim(pods: &Path, uid: &str, count: u32, etc: &Path) -> Result<u32, Rang
     let failed = |error| RangeError::Io(pods.to_owned(), error);
     let lock = fs::File::open(pods).map_err(failed)?;
     lock.lock().map_err(failed)?;
+
     let mut before = None;
     let mut taken = Vec::<Range<u64>>::new();
     for entry in fs::read_dir(pods).map_err(failed)? {
@@ -60,11 +61,13 @@ pub fn claim(pods: &Path, uid: &str, count: u32, etc: &Path) -> Result<u32, Rang
             taken.extend(range);
         }
     }
+
     let (Pool { ids, reserved }, size) = (Pool::read(etc)?, u64::from(count));
     let is_free = |first: &u64| {
         let overlaps = |other: &Range<u64>| other.start < first + size && *first < other.end;
         ids.contains(first) && first + size <= ids.end && !reserved.iter().chain(&taken).any(overlaps)
     };
+
     let ranges = (ids.end - ids.start) / size;
     // A random start keeps the pods of several nodes on one machine apart, almost always.
     let start = RandomState::new().hash_one(uid) % SIZE;
@@ -73,6 +76,7 @@ pub fn claim(pods: &Path, uid: &str, count: u32, etc: &Path) -> Result<u32, Rang
     let first = first
         .and_then(|first| u32::try_from(first).ok())
         .ok_or(RangeError::Exhausted(count))?;
+
     let file = pods.join(uid).join(FILE);
     sampan_atomic_file::write(
         &file,

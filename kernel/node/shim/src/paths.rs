@@ -74,6 +74,7 @@ impl Root {
             let names = path.rsplit('/').filter(|name| !matches!(*name, "" | "."));
             names.map(str::to_owned).collect()
         };
+
         let mut walked = String::new();
         let mut left = reversed(path);
         let mut links = 0;
@@ -86,6 +87,7 @@ impl Root {
                     if links > MAX_LINKS {
                         return Err(Errno::LOOP);
                     }
+
                     let target = target.to_str().map_err(|_| Errno::ILSEQ)?;
                     if target.starts_with('/') {
                         walked.clear();
@@ -97,6 +99,7 @@ impl Root {
             }
             walked = next;
         }
+
         self.find(&walked)
     }
 

@@ -172,10 +172,12 @@ fn configure_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
     } else if !pod.host_network {
         net::loopback_up().doing(|| "cannot bring up the pod's loopback interface".to_owned())?;
     }
+
     if !pod.hostname.is_empty() {
         let set = sethostname(pod.hostname.as_bytes());
         set.doing(|| format!("cannot set the host name \"{}\"", pod.hostname))?;
     }
+
     if !pod.host_network {
         // As with Docker, containers may bind low ports without privileges, since the pod has all ports to itself.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
@@ -186,6 +188,7 @@ fn configure_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
             .map_or(1 << 31, |users| users.count.min(1 << 31));
         let _ = fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {}", groups - 1));
     }
+
     for (name, value) in &pod.sysctls {
         let ours = SYSCTLS.iter().any(|prefix| name.starts_with(prefix))
             && !name.contains(['/', '\0'])
@@ -200,9 +203,11 @@ fn configure_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
                 "sysctl \"{name}\" is not allowed: it is not namespaced and would change the node"
             )));
         }
+
         let path = Path::new("/proc/sys").join(name.replace('.', "/"));
         fs::write(path, value).doing(|| format!("cannot set sysctl {name} to \"{value}\""))?;
     }
+
     Ok(())
 }
 

@@ -72,10 +72,12 @@ pub fn enter(
     let shared = shared::clone_sources(&spec.mounts, node_mounts)?;
     mount_overlay(layers, spec.privileged, users)?;
     users.map(UserNamespace::own_new_files).transpose()?;
+
     let root = Root::open(layers.target)?;
     for (target, dir) in &spec.image_volumes {
         image_volume::mount(&root, target, dir, spec.privileged)?;
     }
+
     let safe = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV | MountAttrFlags::MOUNT_ATTR_NOEXEC;
     let sealed = if spec.privileged {
         MountAttrFlags::empty()
@@ -88,6 +90,7 @@ pub fn enter(
         attach(&mount, target.as_fd()).doing(|| format!("cannot mount {place}"))?;
     }
     mount_cgroups(&root, cgroups, spec.privileged)?;
+
     let first_id = users.map_or(0, UserNamespace::first_id);
     device::mount(root.open_mount_point("/dev")?.as_fd(), spec, first_id)?;
     for (mount, shared) in spec.mounts.iter().zip(shared) {
@@ -95,6 +98,7 @@ pub fn enter(
     }
     spec.devices.iter().try_for_each(|one| device::add(&root, one))?;
     hooks.map(HookChannel::after_mounts).transpose()?;
+
     if !spec.privileged && !spec.unmasked {
         mask(&root)?;
     }
@@ -105,6 +109,7 @@ pub fn enter(
         let done = sys::set_mount_attributes(root.as_fd(), libc::MOUNT_ATTR_RDONLY, false);
         done.doing(|| "cannot make the root filesystem read-only".to_owned())?;
     }
+
     change_root(&root).doing(|| "cannot change the root".to_owned())
 }
 
@@ -156,6 +161,7 @@ fn mount_overlay(layers: &Layers<'_>, privileged: bool, users: Option<&UserNames
         made.doing(|| format!("cannot make {}", path.display()))?;
         open_layer(path)
     };
+
     let lower = layers
         .lower
         .iter()
@@ -167,6 +173,7 @@ fn mount_overlay(layers: &Layers<'_>, privileged: bool, users: Option<&UserNames
         // The writable layer ends with the container, so it has the node's ids and needs no map.
         chown(layers.upper, Some(id), Some(id)).doing(|| "cannot give the writable layer to the pod".to_owned())?;
     }
+
     // A volatile mount leaves this marker, which would prevent another mount of the same layer after a failed start.
     let _ = fs::remove_dir_all(layers.work.join("work/incompat"));
     let lower = lower.iter().map(descriptor_path).collect::<Vec<_>>().join(":");
@@ -180,6 +187,7 @@ fn mount_overlay(layers: &Layers<'_>, privileged: bool, users: Option<&UserNames
     } else {
         MountFlags::NODEV
     };
+
     // A container's writable layer does not outlive it, so it need not be synced. Syncing it would sync the whole
     // filesystem of the node.
     let mount = |options: String| -> Result<(), Errno> {
@@ -190,6 +198,7 @@ fn mount_overlay(layers: &Layers<'_>, privileged: bool, users: Option<&UserNames
         Err(Errno::INVAL) => mount(plain),
         done => done,
     };
+
     let kind = users.map_or("layers", |_| "idmapped layers (hostUsers: false needs Linux 6.3)");
     done.doing(|| format!("cannot mount the overlay of {} {kind}", layers.lower.len()))
 }
@@ -273,12 +282,14 @@ fn mount_one(
             )
         }
     };
+
     let what = || format!("cannot mount at {}", mount.target);
     sys::set_mount_attributes(tree.as_fd(), nodev, true).doing(what)?;
     sys::set_mount_attributes(tree.as_fd(), readonly, !mount.writable_submounts).doing(what)?;
     if mount.propagation == Propagation::Private {
         sys::make_private(tree.as_fd()).doing(what)?;
     }
+
     let place = root.make(&mount.target, leaf)?;
     attach(&tree, place.as_fd()).doing(what)
 }

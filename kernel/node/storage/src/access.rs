@@ -131,6 +131,7 @@ fn browse(root: &File, path: &str, responder: Responder<rpc::BrowseVolumeRespons
         Mode::empty(),
         resolve,
     )?);
+
     let kind = found.metadata()?.file_type();
     if kind.is_file() {
         let mut out = responder.writer(|data| rpc::BrowseVolumeResponse {
@@ -140,9 +141,11 @@ fn browse(root: &File, path: &str, responder: Responder<rpc::BrowseVolumeRespons
         io::copy(&mut File::open(fd_path(&found))?, &mut out)?;
         return out.flush();
     }
+
     if !kind.is_dir() {
         return Err(io::Error::other("it is neither a file nor a directory"));
     }
+
     // Pods may remove files meanwhile.
     let mut files = fs::read_dir(fd_path(&found))?
         .filter_map(|entry| describe(&entry.ok()?).ok())

@@ -30,6 +30,7 @@ impl Storage {
     pub(super) async fn report_room(self: &Arc<Self>) {
         let (changes, mut receiver) = mpsc::channel(16);
         let selection = rpc::Selection::of(storage::CLASSES).with_labels(storage::USED_CLASS.to_owned());
+
         let report = async {
             let mut classes: HashMap<String, Object> = HashMap::new();
             loop {
@@ -46,6 +47,7 @@ impl Storage {
                         WatchEvent::Synced(uids) => classes.retain(|uid, _| uids.contains(uid)),
                     }
                 }
+
                 if had_none && classes.is_empty() {
                     continue;
                 }
@@ -55,6 +57,7 @@ impl Storage {
                 sleep(MIN_INTERVAL).await;
             }
         };
+
         tokio::select! {
             () = list_and_watch(self.plane.clone(), selection, changes) => {}
             () = report => {}

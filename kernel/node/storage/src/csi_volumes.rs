@@ -53,11 +53,13 @@ impl Storage {
             let message = "volumes of CSI drivers need root, which this node does not have";
             return Err(StorageError::Refused(message.to_owned()));
         }
+
         let (volume, claim) = match &source {
             Source::Persistent { volume, claim, .. } => (volume.metadata.name.clone(), (*claim).to_owned()),
             Source::Inline { .. } => (String::new(), String::new()),
         };
         let published = self.csi.publish(identity(pod), source).await?;
+
         let record = ClaimedVolume {
             volume,
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),
@@ -68,6 +70,7 @@ impl Storage {
             local: None,
         };
         record.write(dir, name)?;
+
         match FsGroup::of(pod).filter(|_| published.needs_group) {
             Some(group) => self.blocking(move |_| Ok(group.apply(&record.path)?)).await,
             None => Ok(()),

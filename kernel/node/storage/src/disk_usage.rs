@@ -21,6 +21,7 @@ pub fn disk_usage(dir: &Path) -> DiskUsage {
     let mut total = 0;
     let mut inodes = 0;
     let mut open: Vec<Dir> = open_dir(CWD, dir, ResolveFlags::empty()).into_iter().collect();
+
     loop {
         let depth = open.len();
         let Some(dir) = open.last_mut() else {
@@ -31,6 +32,7 @@ pub fn disk_usage(dir: &Path) -> DiskUsage {
             open.pop();
             continue;
         };
+
         let name = entry.file_name();
         let is_below = !matches!(name.to_bytes(), b"." | b"..");
         let Some(at) = dir.fd().ok().filter(|_| is_below) else {
@@ -40,6 +42,7 @@ pub fn disk_usage(dir: &Path) -> DiskUsage {
         let Ok(found) = statat(at, name, AtFlags::SYMLINK_NOFOLLOW) else {
             continue;
         };
+
         inodes += 1;
         let size = u128::try_from(found.st_blocks).unwrap_or(0) * 512;
         if FileType::from_raw_mode(found.st_mode).is_dir() {

@@ -54,6 +54,7 @@ impl Storage {
             // By uid. A task ends with its sender.
             let mut requests: HashMap<String, watch::Sender<Request>> = HashMap::new();
             let mut tasks = JoinSet::new();
+
             while let Some(change) = receiver.recv().await {
                 match change {
                     WatchEvent::Applied(object) => {
@@ -89,6 +90,7 @@ impl Storage {
                 while tasks.try_join_next().is_some() {}
             }
         };
+
         tokio::join!(list_and_watch(self.plane.clone(), selection, changes), dispatch);
     }
 

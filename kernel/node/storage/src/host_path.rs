@@ -16,6 +16,7 @@ pub fn host_path(name: &str, source: &HostPathVolumeSource) -> Result<PathBuf, M
             format!("hostPath \"{}\" must be absolute", source.path),
         ));
     }
+
     let kind = source.type_.as_deref().unwrap_or_default();
     match kind {
         "DirectoryOrCreate" => fs::create_dir_all(&path).map_err(failed)?,
@@ -30,6 +31,7 @@ pub fn host_path(name: &str, source: &HostPathVolumeSource) -> Result<PathBuf, M
         ),
         _ => {}
     }
+
     let metadata = fs::metadata(&path).map_err(failed)?;
     let found = metadata.file_type();
     let right = match kind {
@@ -40,6 +42,7 @@ pub fn host_path(name: &str, source: &HostPathVolumeSource) -> Result<PathBuf, M
         "BlockDevice" => found.is_block_device(),
         _ => true,
     };
+
     if right {
         Ok(path)
     } else {

@@ -41,6 +41,7 @@ impl Storage {
                 inodes_free: free,
                 inodes_used: taken,
             } = stats;
+
             add("kubelet_volume_stats_capacity_bytes", "Size of the volume.", capacity);
             add(
                 "kubelet_volume_stats_available_bytes",
@@ -56,6 +57,7 @@ impl Storage {
             add("kubelet_volume_stats_inodes_free", "Free inodes in the volume.", free);
             add("kubelet_volume_stats_inodes_used", "Used inodes in the volume.", taken);
         }
+
         exposition.text()
     }
 

@@ -82,6 +82,7 @@ impl Storage {
         } else {
             source.server.clone()
         };
+
         let volume = Volume {
             name: name.to_owned(),
             bytes: 0,
@@ -90,6 +91,7 @@ impl Storage {
             mount_options,
         };
         let driver = self.drivers.in_slot(DRIVER, volume).await?;
+
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         self.blocking(move |storage| {
             let name = &driver.volume.name;
@@ -97,6 +99,7 @@ impl Storage {
             if is_mount_point(&at)? {
                 return Ok(());
             }
+
             let staging = driver.stage(
                 &Layout {
                     backing: Backing::Remote,
@@ -104,6 +107,7 @@ impl Storage {
                 },
                 0,
             )?;
+
             private_dir(&at)?;
             let log = storage.nfs.link(&uid, name).with_extension("log");
             Ok(share::mount(&staging, name, &at, &log, &storage.nfs.daemons)?)

@@ -33,6 +33,7 @@ pub fn for_kernel(options: &[String], mut flags: MountFlags) -> KernelOptions {
     let mut version = None;
     let mut minor = None;
     let mut is_ipv6 = None;
+
     for option in options.iter().map(String::as_str) {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         if let Some((flag, on, _)) = FLAGS.iter().find(|(_, on, off)| [*on, *off].contains(&option)) {
@@ -51,6 +52,7 @@ pub fn for_kernel(options: &[String], mut flags: MountFlags) -> KernelOptions {
             _ => rest.push(option),
         }
     }
+
     let others: String = rest.iter().flat_map(|option| [*option, ","]).collect();
     let with = |version: &str| format!("{others}vers={version}");
     let attempts = match (version, minor) {
@@ -59,6 +61,7 @@ pub fn for_kernel(options: &[String], mut flags: MountFlags) -> KernelOptions {
         (Some(version), _) => vec![with(version)],
         (None, None) => ["4.1", "4.2", "4.0", "3"].map(with).to_vec(),
     };
+
     KernelOptions {
         flags,
         attempts,

@@ -52,11 +52,13 @@ impl FsGroup {
         if matches && self.trusts_root && depth == 0 {
             return Ok(());
         }
+
         if depth > MAX_DEPTH {
             return Err(io::Error::other(format!(
                 "directories are nested more than {MAX_DEPTH} deep"
             )));
         }
+
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         if kind.is_dir() {
             for entry in unless_refused(std::fs::read_dir(&path))?.into_iter().flatten() {
@@ -67,6 +69,7 @@ impl FsGroup {
                 }
             }
         }
+
         if !matches {
             let changed = fs::chownat(file, "", None, Some(Gid::from_raw(self.group)), AtFlags::EMPTY_PATH);
             unless_refused(changed.map_err(Into::into))?;
@@ -74,6 +77,7 @@ impl FsGroup {
                 unless_refused(fs::chmod(&path, Mode::from_raw_mode(mode)).map_err(Into::into))?;
             }
         }
+
         Ok(())
     }
 }

@@ -24,6 +24,7 @@ impl Store {
         let Ok(record) = ClaimedVolume::find(dir, name) else {
             return Ok(false);
         };
+
         let (flags, has_overlay) = match &record.local {
             Some(LocalMount::Driver { flags, has_overlay }) => (flags, *has_overlay),
             Some(LocalMount::Path { kind, .. }) => {
@@ -37,6 +38,7 @@ impl Store {
             // An older agent has recorded no plans, and a directory needs none.
             None => return Ok(self.directory(&record.volume).is_some_and(|files| files == record.path)),
         };
+
         let flags: Vec<MountFlag> = flags.iter().copied().map(MountFlag::from).collect();
         let entry = self.lock(&record.volume)?;
         let layout = self.layout(&record.volume)?;
@@ -46,6 +48,7 @@ impl Store {
             entry.overlay(&files, pod, &flags)?;
         }
         drop(entry);
+
         // The files of other volumes have kept their group.
         if let Some(group) = group.filter(|_| layout.backing == Backing::Memory && !record.read_only) {
             group.apply(&record.path)?;

@@ -77,12 +77,14 @@ fn run_program(
     let failed = |why: String| io::Error::other(format!("cannot mount {} with {}: {why}", fuse.source, fuse.program));
     let command = mounts::fuse_command(&staging.grants, &fuse.program);
     let (path, arguments) = command.ok_or_else(|| failed("the program was not granted".to_owned()))?;
+
     let mut options = File::options();
     let output = options.write(true).create(true).truncate(true).mode(0o600).open(log)?;
     let mut command = Command::new(path);
     if let Err(error) = cgroup.add_at_spawn(&mut command) {
         tracing::warn!(volume, %error, "the FUSE daemon ends with the agent's unit, unless KillMode=process");
     }
+
     let mut child = command
         .arg(&fuse.source)
         .arg(at)
@@ -98,6 +100,7 @@ fn run_program(
         .process_group(0)
         .spawn()
         .map_err(|error| failed(format!("{path}: {error}; install it on the node")))?;
+
     let deadline = Instant::now() + PROGRAM_TIMEOUT;
     let outcome = loop {
         match child.try_wait()? {
@@ -111,6 +114,7 @@ fn run_program(
             }
         }
     };
+
     let mut log_text = Vec::new();
     File::open(log)?.take(MAX_MESSAGE_BYTES).read_to_end(&mut log_text)?;
     let log_text = String::from_utf8_lossy(&log_text);

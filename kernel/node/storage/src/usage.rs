@@ -36,6 +36,7 @@ impl DirectorySizes {
         let mut known = self.0.lock();
         let wanted: HashSet<&Path> = dirs.iter().copied().collect();
         known.retain(|dir, _| wanted.contains(dir.as_path()));
+
         let mut due = Vec::new();
         for dir in dirs {
             if known
@@ -46,6 +47,7 @@ impl DirectorySizes {
                 due.push(dir.to_path_buf());
             }
         }
+
         if !due.is_empty() {
             let sizes = self.0.clone();
             sampan_tasks::spawn_blocking(move || {
@@ -57,6 +59,7 @@ impl DirectorySizes {
                 }
             });
         }
+
         known
             .iter()
             .filter_map(|(dir, last)| Some((dir.clone(), last.used?)))

@@ -91,6 +91,7 @@ impl Network {
             let own = format!("http://{SELF_HOST}{path}").parse();
             *request.uri_mut() = own.map_err(|_| Error::HttpRequestUriInvalid)?;
         }
+
         let (host, port, secure) = destination(request.uri())?;
         let scheme = if secure { "https" } else { "http" };
         let component = host.strip_suffix(".spin.internal").map(str::to_owned);
@@ -100,6 +101,7 @@ impl Network {
             .as_ref()
             .filter(|_| is_internal)
             .and_then(Weak::upgrade);
+
         let allowed = self.access.as_ref().is_none_or(|access| match application {
             Some(_) if component.is_none() => access.may_call_self(port),
             Some(_) => access.may_call(scheme, &host, port),
@@ -108,6 +110,7 @@ impl Network {
         if !allowed {
             return Err(Error::HttpRequestDenied);
         }
+
         let Some(application) = application else {
             let proxy = self
                 .proxies
@@ -115,6 +118,7 @@ impl Network {
                 .map_or(Ok(None), |all| all.select(&host, port, secure))?;
             return Ok(Box::new(send(request, options, host, port, secure, proxy)));
         };
+
         Ok(Box::new(async move {
             let done: Drive = Box::new(async { Ok(()) });
             Ok((application.call(component, request).await, done))

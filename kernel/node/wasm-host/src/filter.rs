@@ -137,6 +137,7 @@ impl Filter {
                 exports: "wasi:cli/run: it is a command".to_owned(),
             });
         };
+
         let named = config.as_object().into_iter().flatten();
         let env = named.map(|(name, value)| {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -151,6 +152,7 @@ impl Filter {
             alone: true,
             ..Settings::default()
         });
+
         // Fail now, not with the first request, if no instance can be created.
         settings.store(engine, None)?;
         Ok(Filter {

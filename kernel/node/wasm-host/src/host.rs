@@ -148,6 +148,7 @@ impl Settings {
             .allow_tcp(!self.alone)
             .allow_udp(!self.alone)
             .allow_ip_name_lookup(!self.alone);
+
         let shared = SharedNetwork::get();
         if access.is_some() || shared.is_some() {
             wasi.socket_addr_check(move |address, usage| {
@@ -168,12 +169,14 @@ impl Settings {
             // The pod's network namespace is the limit.
             wasi.inherit_network();
         }
+
         if let Some(directory) = &self.working_dir {
             wasi.initial_cwd(directory);
         }
         if self.stdio == Stdio::Inherited {
             wasi.inherit_stdio();
         }
+
         let mut wasi = wasi.build_p1();
         *wasi.ctx().ctx.filesystem() = self.filesystem()?.clone();
         Ok(wasi)

@@ -102,6 +102,7 @@ impl Server {
                 *current = Arc::default();
             }
         };
+
         let connected = used
             .get_or_init(|| Box::pin(self.connect(Some(RESPONSE_TIMEOUT))))
             .await;
@@ -109,6 +110,7 @@ impl Server {
             .as_ref()
             .inspect_err(|_| discard())
             .map_err(RedisError::clone)?;
+
         // A request's timeout can be shorter than that of the response, and then ends this call before it fails.
         let mut unanswered = OnDrop(Some(discard));
         let result = send(connection.commands.clone()).await;

@@ -17,6 +17,7 @@ pub fn as_release(bytes: &[u8]) -> Cow<'_, [u8]> {
             renamed.to_mut()[stem.as_ptr().addr() - bytes.as_ptr().addr() + stem.len()] = b'+';
         }
     };
+
     let mut depth = 0;
     for payload in Parser::new(0).parse_all(bytes).map_while(Result::ok) {
         match payload {
@@ -37,5 +38,6 @@ pub fn as_release(bytes: &[u8]) -> Cow<'_, [u8]> {
             _ => {}
         }
     }
+
     renamed
 }

@@ -104,6 +104,7 @@ impl MainThread {
                 None => (bind(spec).await?, counts.and_then(CountsFile::create)),
             };
             let counts = counts.map(Arc::new);
+
             // Ports below 1024 may need a capability.
             user::switch(spec)?;
             let server = Server::new(programs, spec, threads::Threads::by_load())?;
@@ -111,6 +112,7 @@ impl MainThread {
             let listen = |listener| listen(listener, server.clone(), stopped.clone());
             let mut listening: JoinSet<()> = listeners.into_iter().map(listen).collect();
             subscribe(spec, &server, &stopped, &mut listening)?;
+
             tokio::select! {
                 _ = self.terminate.recv() => (),
                 _ = self.interrupt.recv() => (),
@@ -122,12 +124,14 @@ impl MainThread {
                     return Ok(ExitStatus::Exited(0));
                 }
             }
+
             drop(stop);
             while listening.join_next().await.is_some() {}
             // An instance may go on after its response.
             server.turns.drained().await;
             Ok(ExitStatus::Exited(0))
         });
+
         self.runtime.shutdown_background();
         status
     }

@@ -214,6 +214,7 @@ impl WorkloadSpec {
         let file = self.module.file_stem().unwrap_or_default().to_string_lossy();
         let name = route.map(|route| route.id.clone()).or_else(|| self.program.clone());
         let hosts = route.map(|route| &route.allowed_hosts[..]);
+
         let mut settings = Settings {
             args: std::iter::once(name.unwrap_or_else(|| file.into_owned()))
                 .chain(self.args.iter().cloned())
@@ -240,6 +241,7 @@ impl WorkloadSpec {
                 names: route.map(|route| route.databases.clone()),
             },
         };
+
         if let Some(route) = route {
             for pair in variables(&route.env) {
                 if settings.env.iter().all(|known| known.0 != pair.0) {
@@ -248,6 +250,7 @@ impl WorkloadSpec {
             }
             settings.config.extend(route.config.clone());
         }
+
         Ok(settings)
     }
 }

@@ -42,6 +42,7 @@ pub fn time_commands(
     threads: usize,
 ) -> Result<Timing, WorkloadError> {
     let program = engine.load_bytes(component)?;
+
     let args = std::iter::once("task".to_owned()).chain(args.iter().cloned()).collect();
     let settings = Arc::new(Settings {
         args,
@@ -49,6 +50,7 @@ pub fn time_commands(
         stdio: Stdio::Nowhere,
         ..Settings::default()
     });
+
     let instantiate = instantiations(&program, &settings, tasks.min(2000))?;
     let left = AtomicUsize::new(tasks);
     let started = Instant::now();
@@ -61,6 +63,7 @@ pub fn time_commands(
             .map(|handle| handle.join().unwrap_or_else(|_| gone()))
             .collect()
     });
+
     workers.into_iter().collect::<Result<(), _>>()?;
     Ok(Timing {
         instantiate,

@@ -114,6 +114,7 @@ impl<'a> Outline<'a> {
             preamble_bytes: HEADER_BYTES,
             ..Outline::default()
         };
+
         let mut depth = 0;
         let mut in_preamble = true;
         for payload in Parser::new(0).parse_all(bytes) {
@@ -142,6 +143,7 @@ impl<'a> Outline<'a> {
                 _ => {}
             }
         }
+
         Ok(outline)
     }
 }

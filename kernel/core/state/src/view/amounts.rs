@@ -22,11 +22,14 @@ pub struct Amounts<'a> {
 impl<'de: 'a, 'a> Deserialize<'de> for Amounts<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct AmountsVisitor;
+
         impl<'de> Visitor<'de> for AmountsVisitor {
             type Value = Amounts<'de>;
+
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a map of resource names to quantities")
             }
+
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Amounts<'de>, A::Error> {
                 let mut amounts = Amounts::default();
                 while let Some(Text(name)) = map.next_key()? {
@@ -48,6 +51,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Amounts<'a> {
                 Ok(amounts)
             }
         }
+
         deserializer.deserialize_map(AmountsVisitor)
     }
 }

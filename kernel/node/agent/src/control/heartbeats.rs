@@ -83,11 +83,13 @@ impl<'a> Heartbeats<'a> {
         let node = self.node.to_owned();
         let beat = || drop(beats.try_send(rpc::HeartbeatRequest { node: node.clone() }));
         beat();
+
         let mut nodes = self.plane.nodes();
         let mut sent = Instant::now();
         let mut is_backlogged = false;
         let call = self.answer(nodes.heartbeat(ReceiverStream::new(outbound)));
         let mut answers = call.await?.into_inner();
+
         loop {
             // An answer may wait behind the events of watches, and the node must not fall silent meanwhile.
             let interval = self.interval;
@@ -102,6 +104,7 @@ impl<'a> Heartbeats<'a> {
                 () = keep_beating => None,
             };
             let Some(answer) = answer else { return Ok(()) };
+
             // The time in a late answer would look like a skew of the clocks.
             if let Some(server_ms) = answer
                 .clock_ms
@@ -110,6 +113,7 @@ impl<'a> Heartbeats<'a> {
                 self.clock.set_server_time(server_ms);
             }
             self.accept(answer).await;
+
             // Until the next heartbeat only late answers arrive, or the end of the stream with the server's reason.
             let next = sent + self.interval;
             is_backlogged = next <= Instant::now();
@@ -119,6 +123,7 @@ impl<'a> Heartbeats<'a> {
                 }
                 is_backlogged = true;
             }
+
             sent = Instant::now();
             beat();
         }

@@ -75,9 +75,11 @@ pub async fn keep_overlay_certificate(
     let mut retry = Backoff::default();
     retry.limit(MAX_RETRY_DELAY);
     let mut node = credentials.certificate();
+
     let fits =
         |own: &Certificate| own.is_for_overlay && own.lineage == node.lineage && has_same_authority(&credentials);
     let mut current = in_use(&credentials).filter(fits);
+
     loop {
         let is_current = |own: &Certificate| !own.is_due(Timestamp::now()) && node == credentials.certificate();
         if current.as_ref().is_some_and(is_current) {
@@ -85,6 +87,7 @@ pub async fn keep_overlay_certificate(
             let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
             continue;
         }
+
         node = credentials.certificate();
         current = None;
         let answer = request(&plane, &credentials).await;
@@ -92,6 +95,7 @@ pub async fn keep_overlay_certificate(
             FailureSource::OverlayCertificate,
             lasting(answer.as_ref().err(), &mut failing_since),
         );
+
         match answer {
             Ok(pair) => {
                 replace(&config.data, &credentials, pair).await;
@@ -105,6 +109,7 @@ pub async fn keep_overlay_certificate(
             Err(error) if error.is_revoked() => sleep(LONG_DELAY).await,
             Err(error) => tracing::debug!(%error, "cannot get a certificate for the overlay"),
         }
+
         retry.wait().await;
     }
 }

@@ -108,16 +108,19 @@ async fn renew(
         // The machine has moved, and others may have its former addresses now.
         addresses = vec![address];
     }
+
     let request = rpc::RenewRequest {
         csr_pem: asking.csr_pem.clone(),
         addresses: addresses.iter().map(ToString::to_string).collect(),
     };
+
     let mut client = plane.certificates();
     let answer = tokio::time::timeout(RENEWAL_TIMEOUT, client.renew(request)).await;
     let answer = answer.map_err(|_| RenewError::Silence)?.map_err(reason)?.into_inner();
     let own = asking.answered(answer.cert_pem);
     // A certificate that cannot be used must not replace one that can.
     credentials.check(&own)?;
+
     if let Some(path) = file {
         let path = path.to_owned();
         let own = own.clone();
@@ -130,6 +133,7 @@ async fn renew(
         kept.map_err(|error| io_error(&path, error.into()))?
             .map_err(|source| io_error(&path, source))?;
     }
+
     Ok(own)
 }
 

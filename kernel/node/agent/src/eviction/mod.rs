@@ -58,6 +58,7 @@ pub(crate) async fn monitor(node: Arc<Node>) {
     let mut named = None::<Instant>;
     let is_of_disk = |shortage: &Shortage| shortage.signal.is_of_disk();
     let lacks_disk = || shortages(&node).iter().any(is_of_disk);
+
     loop {
         sleep(CHECK_INTERVAL).await;
         let mut found = measure(&node);
@@ -73,6 +74,7 @@ pub(crate) async fn monitor(node: Arc<Node>) {
             images.collect(&node, MIN_IMAGE_AGE, is_full).await;
             collected = Instant::now();
         }
+
         if !found.iter().any(|shortage| shortage.signal == Signal::Space) {
             named = None;
             node.writer.failures.set(FailureSource::Disk, Vec::new());
@@ -81,6 +83,7 @@ pub(crate) async fn monitor(node: Arc<Node>) {
             let largest = largest::user(&node, with_sandbox(&node).await).await;
             node.writer.failures.set(FailureSource::Disk, Vec::from_iter(largest));
         }
+
         if !found.is_empty() {
             evict_one(&node, found).await;
         }

@@ -16,6 +16,7 @@ impl ImageCollector {
     /// Those beyond the maximum age go in any case.
     pub async fn collect(&mut self, node: &Node, min_age: Millis, is_full: impl Fn() -> bool) {
         let Some(in_use) = needed(node).await else { return };
+
         let now = node.clock.now();
         let mut images = node.images.store.list();
         let last_needed = |image: &Image| {
@@ -26,10 +27,12 @@ impl ImageCollector {
             (image.manifest, known.copied().unwrap_or(now))
         };
         self.0 = images.iter().map(last_needed).collect();
+
         let shared = node.images.clone();
         let known = in_use.clone();
         // A pod may have started meanwhile.
         let _ = sampan_tasks::spawn_blocking(move || shared.pinned.retain(|| &known | &shared.used())).await;
+
         let max_age = node.config.pressure.max_image_age;
         let is_old = |image: &Image| {
             let age = Duration::from_millis(now - self.0[&image.manifest]);
@@ -38,11 +41,13 @@ impl ImageCollector {
         if !is_full() && !images.iter().any(is_old) {
             return;
         }
+
         let _span = node.config.tracer.span("Images/GarbageCollect");
         // Images without a name are earlier versions of tags that were pulled or built again.
         if let Err(error) = node.images.collect(None, &in_use).await {
             tracing::debug!(%error, "cannot remove images without a name");
         }
+
         images.retain(|image| !in_use.contains(&image.manifest) && now - self.0[&image.manifest] >= min_age);
         images.sort_by_key(|image| self.0[&image.manifest]);
         for image in images.into_iter().filter(|image| image.pulled) {

@@ -61,11 +61,14 @@ fn inventory(page: &mut Page, pods: &Pods) {
             exited += usize::from(matches!(container.state, State::Terminated(_)));
         }
     }
+
     page.metric(GAUGE, "kubelet_running_pods", "Pods that have a sandbox.");
     page.add("", ready as f64);
+
     page.metric(GAUGE, "kubelet_running_containers", "Containers by their state.");
     page.add(&labels(&[("container_state", "running")]), running as f64);
     page.add(&labels(&[("container_state", "exited")]), exited as f64);
+
     page.metric(
         GAUGE,
         "volume_manager_total_volumes",
@@ -103,6 +106,7 @@ fn operations(page: &mut Page, node: &Node) {
         all.into_iter()
             .map(|(name, runs)| (labels(&[("operation_type", name)]), runs)),
     );
+
     page.metric(
         COUNTER,
         "kubelet_runtime_operations_total",
@@ -111,6 +115,7 @@ fn operations(page: &mut Page, node: &Node) {
     for (labels, runs) in &all {
         page.add(labels, (runs.succeeded + runs.failed) as f64);
     }
+
     page.metric(
         COUNTER,
         "kubelet_runtime_operations_errors_total",
@@ -119,6 +124,7 @@ fn operations(page: &mut Page, node: &Node) {
     for (labels, runs) in &all {
         page.add(labels, runs.failed as f64);
     }
+
     page.metric(
         HISTOGRAM,
         "kubelet_runtime_operations_duration_seconds",
@@ -127,18 +133,21 @@ fn operations(page: &mut Page, node: &Node) {
     for (labels, runs) in &all {
         histogram(page, labels, runs.durations);
     }
+
     page.metric(
         HISTOGRAM,
         "kubelet_pod_start_duration_seconds",
         "Time from a pod's arrival until it runs.",
     );
     histogram(page, "", *counters.pod_starts.lock());
+
     page.metric(
         HISTOGRAM,
         "kubelet_pod_worker_duration_seconds",
         "Time to decide on a pod's next steps.",
     );
     histogram(page, &labels(&[("operation_type", "sync")]), *counters.pod_syncs.lock());
+
     page.metric(
         COUNTER,
         "kubelet_evictions",
@@ -229,6 +238,7 @@ fn wasm_servers(page: &mut Page, node: &Node, pods: &Pods) {
             }
         }
     }
+
     page.metric(
         COUNTER,
         "sampan_wasm_http_requests_total",
@@ -239,11 +249,13 @@ fn wasm_servers(page: &mut Page, node: &Node, pods: &Pods) {
             page.add(&format!("{labels},code=\"{}xx\"", index + 1), *count as f64);
         }
     }
+
     let help = "Requests whose instance trapped, ran out of memory or time, or could not start.";
     page.metric(COUNTER, "sampan_wasm_http_errors_total", help);
     for (labels, counts) in &servers {
         page.add(labels, counts.errors() as f64);
     }
+
     page.metric(
         HISTOGRAM,
         "sampan_wasm_http_request_duration_seconds",
@@ -273,6 +285,7 @@ pub fn probes(node: &Node, pods: &Pods) -> String {
             series.push((labels, &desired.uid, *runs));
         }
     }
+
     page.metric(COUNTER, "prober_probe_total", "Probes by their result.");
     for (of_probe, uid, runs) in &series {
         for (result, count) in [
@@ -284,9 +297,11 @@ pub fn probes(node: &Node, pods: &Pods) -> String {
             page.add(&format!("{of_probe},{more}"), count as f64);
         }
     }
+
     page.metric(HISTOGRAM, "prober_probe_duration_seconds", "Durations of probes.");
     for (labels, _, runs) in &series {
         histogram(&mut page, labels, runs.durations);
     }
+
     page.text
 }

@@ -45,9 +45,11 @@ impl Pinning {
         if !policies.reserved_cpus.is_empty() || !policies.reserved_memory.is_empty() {
             policies.check_machine(&Machine::read_online(Path::new("/")))?;
         }
+
         if !policies.are_active() && !config.data.join(FILE).exists() {
             return Ok(None);
         }
+
         let Some(all) = Cpuset::of_host().filter(|_| !config.rootless) else {
             let why =
                 "the policies of the CPU, memory and topology managers need root and the cgroup controller cpuset";
@@ -57,6 +59,7 @@ impl Pinning {
                 Ok(None)
             };
         };
+
         let [cpus, mems] = [all.cpus, all.mems].map(|list| ids::parse(&list).unwrap_or_default());
         let machine = Machine::read(Path::new("/"), cpus, mems);
         Ok(Some(Pinning {

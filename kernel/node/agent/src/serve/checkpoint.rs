@@ -40,6 +40,7 @@ async fn source(node: &Node, of: &ContainerName) -> Result<Source, CheckpointErr
         node.pods().await.unwrap_or_default(),
     );
     let uid = view.ok_or(CheckpointError::NotRunning)?.uid;
+
     let image = pods.iter().find(|(pod, _)| pod.uid == uid).and_then(|(pod, actual)| {
         let index = pod.index_of(&of.container)?;
         actual.containers[index]
@@ -51,11 +52,13 @@ async fn source(node: &Node, of: &ContainerName) -> Result<Source, CheckpointErr
     if node.images.kind(&image) == Some(Kind::Wasm) {
         return Err(CheckpointError::Wasm);
     }
+
     let (_, states) = ShimClient::connect(&node.shim_dir(&uid), drop).await?;
     let state = states
         .into_iter()
         .find(|one| one.name == of.container && one.phase == Phase::Running);
     let state = state.ok_or(CheckpointError::NotRunning)?;
+
     Ok(Source {
         namespace: of.namespace.clone(),
         pod: of.pod.clone(),

@@ -58,6 +58,7 @@ async fn open(node: &Node, start: &rpc::ExecStart) -> Result<Session, ApiError> 
     let view = node.views.get(&start.namespace, pod);
     let view = view.ok_or_else(|| ApiError::not_found(&Key::new("pods", &start.namespace, pod)))?;
     let container = super::logs::container(&view, pod, &start.container)?;
+
     let not_running = || {
         let message = format!(
             "container {} in pod {pod} is not running: `sampan describe pod {pod}` shows why",
@@ -68,10 +69,12 @@ async fn open(node: &Node, start: &rpc::ExecStart) -> Result<Session, ApiError> 
     if !container.alive {
         return Err(not_running());
     }
+
     if node.keepers.of(&view.uid).is_some() {
         let message = format!("pod {pod} is dormant, so it has no exec or attach: use `sampan logs -f {pod}`");
         return Err(ApiError::bad_request(message));
     }
+
     let request = request(start, container.name.clone())?;
     let opened = Session::open(&node.shim_dir(&view.uid), request).await;
     opened.map_err(|error| match error {

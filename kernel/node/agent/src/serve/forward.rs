@@ -102,12 +102,14 @@ async fn connect(node: &Arc<Node>, to: &rpc::PortForwardRequest) -> Result<tokio
         let stream = connected(vec![node.node_address.now()], port, None).await;
         return stream.map_err(|error| ApiError::unavailable(format!("cannot connect to port {port}: {error}")));
     }
+
     let view = node
         .views
         .get(&to.namespace, &to.pod)
         .ok_or_else(|| ApiError::not_found(&Key::new("pods", &to.namespace, &to.pod)))?;
     let pod = format!("pod {}/{}", to.namespace, to.pod);
     let not_there = |why: String| ApiError::new(Reason::Unavailable, format!("{pod}: {why}"));
+
     // A pod without a network namespace of its own is reached from the node.
     let own_network = node.network.as_ref().filter(|_| node.keepers.of(&view.uid).is_none());
     let (addresses, namespace) = match own_network {
@@ -129,6 +131,7 @@ async fn connect(node: &Arc<Node>, to: &rpc::PortForwardRequest) -> Result<tokio
             (loopback.chain(own).collect(), Some(namespace))
         }
     };
+
     let stream = connected(addresses, port, namespace).await;
     stream.map_err(|error| not_there(format!("cannot connect to port {port}: {error}")))
 }

@@ -49,6 +49,7 @@ fn parse(name: &str) -> Result<Reference, ApiError> {
 pub fn pull(node: Arc<Node>, request: rpc::PullImageRequest) -> Result<ResponseStream<rpc::ImageProgress>, ApiError> {
     let reference = parse(&request.image)?;
     let auth = (!request.auth.is_empty()).then(|| Auth::Entry(request.auth.clone()));
+
     let (progress, answers) = mpsc::unbounded_channel();
     let name = node.config.name.clone();
     let step = move |what: String, done_bytes, total_bytes, digest| rpc::ImageProgress {
@@ -58,6 +59,7 @@ pub fn pull(node: Arc<Node>, request: rpc::PullImageRequest) -> Result<ResponseS
         total_bytes,
         digest,
     };
+
     sampan_tasks::spawn(async move {
         let done = |size, digest| drop(progress.send(Ok(step("done".into(), size, size, digest))));
         let present = node.images.store.resolve(&reference).filter(|_| !request.always);
@@ -71,6 +73,7 @@ pub fn pull(node: Arc<Node>, request: rpc::PullImageRequest) -> Result<ResponseS
             };
             let _ = sender.send(Ok(message));
         };
+
         let work = async {
             let image = match present {
                 Some(image) => image,
@@ -84,10 +87,12 @@ pub fn pull(node: Arc<Node>, request: rpc::PullImageRequest) -> Result<ResponseS
             done(image.size, image.digest.to_string());
             Ok::<(), NotReady>(())
         };
+
         if let Err(error) = work.await {
             let _ = progress.send(Err(not_ready(&error).into()));
         }
     });
+
     Ok(Box::pin(UnboundedReceiverStream::new(answers)))
 }
 
@@ -106,6 +111,7 @@ pub async fn load(
     let name = format!("{}-{}.tar", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
     // The file is deleted on drop.
     let file = sampan_atomic_file::create(&dir.join(name)).map_err(failed)?;
+
     let mut length = 0;
     while let Some(piece) = pieces.message().await? {
         length += piece.data.len() as u64;
@@ -117,6 +123,7 @@ pub async fn load(
     if length == 0 {
         return Err(ApiError::bad_request("the archive is empty").into());
     }
+
     let _load = node.images.loads.begin();
     let images = node
         .images
@@ -130,6 +137,7 @@ pub async fn load(
             .await
             .map_err(|error| not_ready(&error))?;
     }
+
     let loaded = images.iter().map(|image| rpc::LoadedImage {
         name: familiar(&image.name),
         digest: image.digest.to_string(),

@@ -42,6 +42,7 @@ fn settings(node: &Node) -> Vec<Setting> {
     let pressure = &node.config.pressure;
     let transition = format!("{}s", pressure.transition_period.as_secs());
     let sysctls = Vec::from_iter(config.pods.allowed_unsafe_sysctls.iter().map(|pattern| &pattern.0));
+
     let (whole, critical, stages) = config.shutdown_grace.settings();
     let stage_flags = stages
         .iter()
@@ -50,6 +51,7 @@ fn settings(node: &Node) -> Vec<Setting> {
         .iter()
         .map(|(priority, period)| json!({"priority": priority, "shutdownGracePeriodSeconds": period.as_secs()}));
     let [whole, critical] = [whole, critical].map(|period| json!(format!("{}s", period.as_secs_f64())));
+
     #[rustfmt::skip]
     let all = [
         (None, Some("name"), json!(config.name)),
@@ -98,12 +100,14 @@ fn resource_settings(node: &Node) -> Vec<Setting> {
             .map(|(kind, bytes)| (memory_name(kind), sampan_api::quantity::format_bytes(*bytes)));
         json!({"numaNode": id, "limits": serde_json::Value::from_iter(limits)})
     });
+
     let memory_flags = policies.reserved_memory.iter().map(|(id, amounts)| {
         let limits = amounts
             .iter()
             .map(|(kind, bytes)| format!("{}={}", memory_name(kind), sampan_api::quantity::format_bytes(*bytes)));
         format!("{id}:{}", Vec::from_iter(limits).join(","))
     });
+
     #[rustfmt::skip]
     let all = [
         (Some("systemReserved"), Some("system-reserved"), json!(config.system_reserved)),

@@ -26,6 +26,7 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
         .get(&namespace, &pod)
         .ok_or_else(|| ApiError::not_found(&Key::new("pods", &namespace, &pod)))?;
     let container = container(&view, &pod, &request.container)?;
+
     let is_named = |run: &u32| container_id(&view.uid, &container.name, *run) == request.container_id;
     // A container that waits for its next run has the logs of two earlier ones.
     let named = (container.attempt.saturating_sub(2)..=container.attempt).find(is_named);
@@ -34,6 +35,7 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
     if request.previous && !path.exists() {
         return Err(no_previous(container, &request));
     }
+
     let since = (request.since_seconds > 0)
         .then(|| {
             Timestamp::now()
@@ -44,6 +46,7 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
     let from_second = |second| Timestamp::from_second(second).unwrap_or(Timestamp::MAX);
     let since = since.max(request.since_time.map(|second| from_second(second.max(0))));
     let tail = request.tail.map(|tail| usize::try_from(tail).unwrap_or(usize::MAX));
+
     let reader = Reader::new(
         path,
         LogOptions {
@@ -53,6 +56,7 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
             grep: request.grep.clone(),
         },
     );
+
     let (sink, chunks) = mpsc::channel(16);
     let uid = view.uid.clone();
     let name = container.name.clone();
@@ -67,6 +71,7 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
             let _ = sink.blocking_send(Err(ApiError::internal(format!("the log of container {name}: {error}"))));
         }
     });
+
     let answer = |chunk: Result<_, ApiError>| chunk.map(|data| rpc::LogsResponse { data }).map_err(Into::into);
     Ok(Box::pin(ReceiverStream::new(chunks).map(answer)))
 }

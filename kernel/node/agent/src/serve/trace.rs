@@ -14,6 +14,7 @@ pub async fn trace(node: &Node, request: &rpc::TraceRequest) -> Result<rpc::Trac
     let network = network.ok_or_else(|| {
         ApiError::bad_request("this node runs without root, so its pods have no network of their own")
     })?;
+
     let destination = address(&request.address)?;
     let (source, at) = source(node, request, destination)?;
     let mut steps = Vec::new();
@@ -23,6 +24,7 @@ pub async fn trace(node: &Node, request: &rpc::TraceRequest) -> Result<rpc::Trac
         let text = format!("pod {namespace}/{pod} has this node's network: it sends with the node's addresses");
         steps.push(TraceStep::on("node", text));
     }
+
     let packet = Packet {
         source,
         destination,
@@ -39,6 +41,7 @@ pub async fn trace(node: &Node, request: &rpc::TraceRequest) -> Result<rpc::Trac
             }
         },
     };
+
     steps.extend(network.trace(packet, at).await);
     Ok(rpc::TraceResponse {
         steps: steps.into_iter().map(|step| message(&node.config.name, step)).collect(),

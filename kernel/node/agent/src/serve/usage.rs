@@ -73,6 +73,7 @@ fn pods(node: &Node) -> Vec<rpc::PodUsage> {
             });
         }
     }
+
     // Without root, pods have no cgroups.
     if !node.config.rootless {
         let meter = sampan_shim::CgroupMeter::detect();
@@ -85,5 +86,6 @@ fn pods(node: &Node) -> Vec<rpc::PodUsage> {
             }
         }
     }
+
     pods
 }

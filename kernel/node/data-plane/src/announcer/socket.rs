@@ -17,11 +17,13 @@ use tokio::io::{Interest, unix::AsyncFd};
 pub fn open_socket(interface: u32, ether_type: u16) -> io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::PACKET, SocketType::RAW, flags, None)?;
+
     let mut filter = filter(interface, ether_type);
     let program = libc::sock_fprog {
         len: filter.len() as u16,
         filter: filter.as_mut_ptr(),
     };
+
     let address = libc::sockaddr_ll {
         sll_family: libc::AF_PACKET as u16,
         sll_protocol: ether_type.to_be(),
@@ -31,6 +33,7 @@ pub fn open_socket(interface: u32, ether_type: u16) -> io::Result<OwnedFd> {
         sll_halen: 0,
         sll_addr: [0; 8],
     };
+
     let fd = socket.as_raw_fd();
     let level = libc::SOL_SOCKET;
     let on = 1_i32;
@@ -46,6 +49,7 @@ pub fn open_socket(interface: u32, ether_type: u16) -> io::Result<OwnedFd> {
             && libc::setsockopt(fd, level, libc::SO_LOCK_FILTER, (&raw const on).cast(), size(&on)) == 0
             && libc::bind(fd, (&raw const address).cast(), size(&address)) == 0
     };
+
     if is_open {
         Ok(socket)
     } else {

@@ -84,6 +84,7 @@ impl Request {
         let Some(&[a, b, flags, _, counts @ .., many, additionals]) = packet.first_chunk::<HEADER>() else {
             return Err(InvalidRequest::Silently);
         };
+
         let is_response = flags & 0x80 != 0;
         if is_response {
             return Err(InvalidRequest::Silently);
@@ -96,6 +97,7 @@ impl Request {
         if counts != [0, 1, 0, 0, 0, 0] || many > 0 || additionals > 4 || packet.len() > MAX_REQUEST {
             return Err(refused(ResponseCode::FormErr));
         }
+
         let mut message = Message::from_vec(packet).map_err(|_| refused(ResponseCode::FormErr))?;
         let query = message.queries.pop().ok_or(InvalidRequest::Silently)?;
         let request = Request {
@@ -109,6 +111,7 @@ impl Request {
             edns: message.edns.is_some(),
             query,
         };
+
         let no = match () {
             () if message.edns.is_some_and(|edns| edns.version() > 0) => ResponseCode::BADVERS,
             () if request.query.query_class != DNSClass::IN => ResponseCode::Refused,

@@ -133,10 +133,12 @@ impl Responder {
                     DnsCounter::NoName
                 }
             };
+
             self.metrics.count(figure);
             reply.answers = answers;
             return Ok(reply);
         }
+
         // ExternalName Services that refer to each other.
         Ok(Reply {
             authoritative: true,

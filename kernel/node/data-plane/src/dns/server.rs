@@ -35,6 +35,7 @@ pub async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>, tasks: Task
     let counts = Counts::default();
     // One byte more, to detect packets that are too large.
     let mut buffer = vec![0; MAX_REQUEST + 1];
+
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
@@ -45,6 +46,7 @@ pub async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>, tasks: Task
                 continue;
             }
         };
+
         // A pod's request must not end the process.
         let action = sampan_tasks::supervision::catch(|| responder.respond_now(&buffer[..length], DnsTransport::Udp));
         match action.unwrap_or(ResponseAction::Nothing) {
@@ -56,6 +58,7 @@ pub async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>, tasks: Task
                     responder.metrics.count(DnsCounter::Overload);
                     continue;
                 };
+
                 let socket = socket.clone();
                 let responder = responder.clone();
                 tasks.spawn(async move {

@@ -59,11 +59,13 @@ impl Guard {
                 "the client's address may not use this path",
             ));
         }
+
         if let Some(certificate) = &self.certificate
             && let Some(refusal) = certificate.apply(&context.client, request.headers_mut())
         {
             return Err(refusal);
         }
+
         // The limits go before the logins, so that they slow down the guessing of passwords.
         if !self.exempt.contains(address) {
             let counted = proxy
@@ -75,12 +77,14 @@ impl Guard {
         if let Some(max) = self.limits.body_bytes {
             admitted.body_limit = BodyLimit::apply(request.body_mut(), max).map_err(limits::Exceeded::response)?;
         }
+
         let is_satisfied = self.satisfy_any && self.allowed.is_some() && is_listed;
         let answer = if is_satisfied {
             HeaderMap::new()
         } else {
             self.log_in(proxy, request, context).await?
         };
+
         if self.basic.is_some() {
             request.headers_mut().remove(header::AUTHORIZATION);
         }
@@ -91,6 +95,7 @@ impl Guard {
                 .extend(answer.get_all(header::SET_COOKIE).iter().cloned());
             admitted.always_sets_cookies = external.always_set_cookie;
         }
+
         Ok(admitted)
     }
 
@@ -115,6 +120,7 @@ impl Guard {
                 Err(refusal) => return Err(refusal),
             }
         }
+
         let Some(external) = &self.external else {
             return Ok(HeaderMap::new());
         };

@@ -47,12 +47,14 @@ pub async fn ask(
             &format!("the authentication server of this path {what}"),
         )
     };
+
     if request.headers().contains_key(QUESTION) {
         return Err(text_response(
             StatusCode::LOOP_DETECTED,
             "this path needs a login itself",
         ));
     }
+
     let question = question(auth, request, context).ok_or_else(|| failed("cannot be asked about this request"))?;
     let how = Forwarding {
         timeout: Some(proxy.timeouts.answer),
@@ -65,6 +67,7 @@ pub async fn ask(
     let answer = proxy.forward(&routing, &auth.pool, question, &how).await;
     let (head, body) = answer.map_err(|error| failed(cause(error)))?.0.into_parts();
     let _ = tokio::time::timeout(BODY_TIMEOUT, limited(body).collect()).await;
+
     let mut refusal = match (head.status, &auth.sign_in) {
         (status, _) if status.is_success() => return Ok(head.headers),
         (StatusCode::UNAUTHORIZED, Some(url)) => redirect(
@@ -76,6 +79,7 @@ pub async fn ask(
         (StatusCode::LOOP_DETECTED, _) => failed("needs a login itself: give its path an Ingress without auth-url"),
         (status, _) => failed(&format!("answered {status}, and not 2xx, 401 or 403")),
     };
+
     for name in [header::SET_COOKIE, header::WWW_AUTHENTICATE] {
         copy(&name, &head.headers, refusal.headers_mut());
     }
@@ -116,6 +120,7 @@ fn question(auth: &ExternalAuth, request: &Request<Body>, context: &RequestConte
     *question.uri_mut() = PathAndQuery::try_from(expand(&auth.path, request, context)?)
         .ok()?
         .into();
+
     let mut headers = request.headers().clone();
     if let Some(ProxyAuthorization(value)) = request.extensions().get() {
         headers.try_insert(header::PROXY_AUTHORIZATION, value.clone()).ok()?;
@@ -125,6 +130,7 @@ fn question(auth: &ExternalAuth, request: &Request<Body>, context: &RequestConte
         "x-forwarded-for",
         HeaderValue::try_from(context.address.to_string()).ok()?,
     );
+
     for own in &auth.request_headers {
         remove_spellings(&mut headers, &own.name);
         let value = HeaderValue::try_from(expand(&own.value, request, context)?).ok()?;
@@ -133,10 +139,12 @@ fn question(auth: &ExternalAuth, request: &Request<Body>, context: &RequestConte
     for name in FRAMING {
         headers.remove(name);
     }
+
     headers
         .try_insert(header::HOST, HeaderValue::try_from(&auth.host).ok()?)
         .ok()?;
     headers.try_insert(QUESTION, HeaderValue::from_static("1")).ok()?;
+
     *question.headers_mut() = headers;
     Some(question)
 }
@@ -165,6 +173,7 @@ fn expand(template: &str, request: &Request<Body>, context: &RequestContext) -> 
     let target = &context.request_target;
     let mut pieces = template.split("${");
     let mut text = pieces.next()?.to_owned();
+
     for piece in pieces {
         let (name, rest) = piece.split_once('}').filter(|_| text.len() <= MAX_EXPANDED_BYTES)?;
         match name {
@@ -189,5 +198,6 @@ fn expand(template: &str, request: &Request<Body>, context: &RequestContext) -> 
         }
         text += rest;
     }
+
     Some(text)
 }

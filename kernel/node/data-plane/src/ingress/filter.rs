@@ -56,6 +56,7 @@ impl Routed<'_> {
             authority: host.unwrap_or(UNKNOWN_HOST).to_owned(),
             https: context.client.https,
         };
+
         let onward = Arc::new(Backends {
             proxy: self.proxy.clone(),
             routing: self.routing.clone(),
@@ -65,6 +66,7 @@ impl Routed<'_> {
             pinned: Pinned::of(request.headers()),
             runtime: Handle::current(),
         });
+
         // The filter may ask no backend, or several.
         context.backend = None;
         request.extensions_mut().clear();
@@ -72,6 +74,7 @@ impl Routed<'_> {
             self.proxy.metrics.count(IngressCounter::NoFilter);
             return error_response::no_filter();
         };
+
         let requests = self
             .proxy
             .filtered
@@ -79,6 +82,7 @@ impl Routed<'_> {
             .entry(slot.to_owned())
             .or_insert_with(|| Slots::new(usize::MAX))
             .clone();
+
         let counted = requests.take(context.client.slot.holder.for_request(), &self.proxy.metrics);
         let mut response = answered.await;
         headers::response(response.headers_mut(), None);

@@ -79,6 +79,7 @@ impl Handshaker {
             secrets.iter().all(|secret| store.knows(secret)) && (authorities.is_empty() || store.has_any(authorities))
         };
         certificates.arrival(is_complete).await;
+
         let (key, verifier, version) = {
             let store = certificates.current();
             let key = self
@@ -87,9 +88,11 @@ impl Handshaker {
             let verifier = clients.as_ref().map(|clients| self.verifier(&store, clients));
             (key, verifier, store.version(authorities, None))
         };
+
         let stream = start
             .into_stream(self.config(key, verifier.clone(), client.https)?)
             .await?;
+
         if let (Some(verifier), Some([own, chain @ ..])) = (verifier, stream.get_ref().1.peer_certificates()) {
             let is_verified = !verifier.admits_all() || verifier.verify(own, chain, UnixTime::now()).is_ok();
             client.certificate = Some(ClientCertificate {
@@ -97,6 +100,7 @@ impl Handshaker {
                 is_verified,
             });
         }
+
         client.validation = clients.clone();
         Ok((stream, version))
     }

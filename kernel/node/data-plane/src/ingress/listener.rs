@@ -98,6 +98,7 @@ impl Listener {
     async fn open(&self, stream: io::Result<net::TcpStream>, client: &mut ClientInfo) -> Result<Opened, BoxError> {
         let mut stream = TcpStream::from_std(stream?)?;
         stream.set_nodelay(true)?;
+
         let senders = &self.proxy.proxy_protocol_senders;
         if self.socket.listener.is_empty()
             && senders.iter().any(|range| range.contains(&client.address))
@@ -107,12 +108,14 @@ impl Listener {
             client.address_text = text_of(client.address);
             client.slot.move_to(address);
         }
+
         let is_http = self.socket.protocol == ListenerProtocol::Http;
         let is_h2 = is_http && has_http2_preface(&stream).await;
         let stream = TrackedStream::new(stream, client.activity.clone());
         if let Some(tls) = &self.tls {
             return self.open_tls(tls, stream, client).await;
         }
+
         let (stream, authorities): (Connection, _) = (Box::new(stream), Version::default());
         Ok(if is_http {
             Opened::Http(HttpConnection {
@@ -141,6 +144,7 @@ impl Listener {
             .client_hello()
             .server_name()
             .map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+
         let name = client.server_name.as_deref().unwrap_or_default();
         let routing = self.proxy.routing.read().clone();
         let host = routing.table.host(&self.socket.listener, name);
@@ -149,6 +153,7 @@ impl Listener {
             let (stream, pool, hello) = (Box::new(stream), self.pool(&routing, client)?, Some(bytes));
             return Ok(Opened::Stream(StreamConnection { stream, pool, hello }));
         };
+
         client.https = matches!(mode, TlsMode::Https(_));
         let pool = (!client.https).then(|| self.pool(&routing, client)).transpose()?;
         let start = StartHandshake::from_parts(hello, stream);
@@ -156,6 +161,7 @@ impl Listener {
             .terminate(start, termination, &self.proxy.certificates, client)
             .await?;
         let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+
         let stream: Connection = Box::new(stream);
         Ok(match pool {
             Some(pool) => Opened::Stream(StreamConnection {

@@ -69,6 +69,7 @@ impl Proxy {
         let named = headers::named_client(&head.headers, client.address, &self.trusted_proxies);
         let mut line = self.access_log.begin(&head, named.unwrap_or(client.address));
         let is_grpc = headers::is_grpc(&head);
+
         let mut response = match self.route(&routing, &mut head, client, named) {
             Ok((found, mut context)) => {
                 let (proxy, routing, route) = (self, &routing, found.route);
@@ -76,6 +77,7 @@ impl Proxy {
                 if let Some(line) = &mut line {
                     line.route = Some(route.entry.name.clone());
                 }
+
                 let mut request = Request::from_parts(head, Body::passed(incoming));
                 let (failures, started) = (&self.failures, context.started);
                 let pending = Pending {
@@ -90,10 +92,12 @@ impl Proxy {
                 } else {
                     routed.serve(&mut request, &mut context).await
                 };
+
                 if client.is_for_ingresses() {
                     let host = context.request_target.host();
                     nginx_defaults::finish_response(&routing.table, host, client.https, response.headers_mut());
                 }
+
                 let is_own = response.extensions().get::<OwnResponse>().is_some();
                 pending.answered(&mut response);
                 if let Some(line) = &mut line {
@@ -103,6 +107,7 @@ impl Proxy {
             }
             Err((status, words)) => error_response::text_response(status, words),
         };
+
         self.metrics.answered(response.status());
         if let Some(line) = line {
             response = line.attach(response);
@@ -291,6 +296,7 @@ impl Routed<'_> {
                 return error_response::redirect(*status, rewrite::location(route, to, request.uri(), context));
             }
         };
+
         let upgrade = std::mem::take(request.extensions_mut()).remove::<OnUpgrade>();
         let upgrade = upgrade.filter(|_| request.headers().contains_key(header::UPGRADE));
         if self.buffers_body(pool, request, context)
@@ -298,9 +304,11 @@ impl Routed<'_> {
         {
             return refusal;
         }
+
         for mirror in route.forward().into_iter().flat_map(|forward| &forward.mirrors) {
             proxy.mirror(routing, mirror, request);
         }
+
         let answer = match route.forward() {
             Some(forward) if forward.retry.is_some() || forward.timeouts != Timeouts::default() => {
                 Box::pin(proxy.forward_with(routing, pool, take(request), forward, context)).await
@@ -317,6 +325,7 @@ impl Routed<'_> {
                 answer.map_err(error_response::unanswered)
             }
         };
+
         match answer {
             Ok((response, backend)) => self.finish(response, backend, upgrade, context),
             Err(response) => response,

@@ -22,6 +22,7 @@ pub async fn read_client(stream: &mut TcpStream) -> Client {
     // Both versions have longer headers than this.
     let mut start = [0; BINARY_START.len()];
     stream.read_exact(&mut start).await?;
+
     if start == *BINARY_START {
         let mut head = [0; 4];
         stream.read_exact(&mut head).await?;
@@ -34,9 +35,11 @@ pub async fn read_client(stream: &mut TcpStream) -> Client {
         stream.read_exact(&mut fields).await?;
         return of_fields(command, family, &fields).ok_or_else(invalid);
     }
+
     if !start.starts_with(TEXT_START) {
         return Err("a sender in --ingress-proxy-protocol has sent no header of the PROXY protocol".into());
     }
+
     let (mut line, mut buffer) = (start.to_vec(), [0; MAX_LINE]);
     while !line.ends_with(b"\n") {
         let room = &mut buffer[line.len()..];
@@ -48,6 +51,7 @@ pub async fn read_client(stream: &mut TcpStream) -> Client {
         stream.read_exact(&mut room[..count]).await?;
         line.extend_from_slice(&room[..count]);
     }
+
     of_line(&line).ok_or_else(invalid)
 }
 

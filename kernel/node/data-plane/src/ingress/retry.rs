@@ -59,11 +59,13 @@ impl Proxy {
             preferred: context.backend,
             repeats: retry.is_none(),
         };
+
         let deadline = deadline(timeouts, context);
         let attempt = |request| {
             let own = limit(timeouts.attempt_ms).map(|time| Instant::now() + time);
             self.attempt(routing, pool, request, &how, own.into_iter().chain(deadline).min())
         };
+
         let is_small = request
             .body()
             .size_hint()
@@ -72,11 +74,13 @@ impl Proxy {
         let Some(retry) = retry.as_ref().filter(|_| is_small || request.body().is_end_stream()) else {
             return attempt(request).await.map_err(error_response::unanswered);
         };
+
         let late = || error_response::unanswered(ForwardError::Late);
         let body = until(deadline, KeptBody::read(request.body_mut()))
             .await
             .ok_or_else(late)?;
         let body = body.map_err(|_| error_response::unanswered(ForwardError::Incomplete))?;
+
         for _ in 0..retry.attempts {
             let copy = with_body(&request, body.replay());
             match attempt(copy).await {
@@ -89,6 +93,7 @@ impl Proxy {
             }
             self.metrics.count(IngressCounter::Retried);
         }
+
         attempt(request.map(|_| body.replay()))
             .await
             .map_err(|error| match error {

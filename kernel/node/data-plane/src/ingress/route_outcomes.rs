@@ -29,9 +29,11 @@ impl Pending<'_> {
             started,
         } = self;
         std::mem::forget(self);
+
         let (status, own) = (response.status(), response.extensions().get::<OwnResponse>());
         let may_be_error = own.is_some() && response.extensions().get::<Throttled>().is_none();
         route.metrics.observe(status, may_be_error, started.elapsed());
+
         let fail = |cause: &str| failures.record(&route.outcomes, &|| route.subject(), cause);
         match (own, status.as_u16()) {
             (Some(OwnResponse(words)), code @ 500..) if may_be_error => fail(&format!("status {code}: {words}")),

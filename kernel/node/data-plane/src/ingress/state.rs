@@ -56,6 +56,7 @@ impl Proxy {
         // A closed tracker still takes tasks, and can be waited for whenever it has none.
         tasks.close();
         tunnels.close();
+
         let stopping = CancellationToken::new();
         Proxy {
             routing: RwLock::default(),

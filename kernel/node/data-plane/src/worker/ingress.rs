@@ -73,6 +73,7 @@ impl IngressService {
         for ((), addresses) in changes.values::<tables::ClusterAddresses>() {
             self.ingress.set_cluster_addresses(addresses.unwrap_or_default());
         }
+
         for (slot, filter) in changes.of::<Filters>() {
             // The machine code of a later version may be of no use here. Clients then reconnect to the successor.
             if !self.filters.set(&slot, filter) && is_retired {
@@ -80,13 +81,16 @@ impl IngressService {
                 self.ingress.close();
             }
         }
+
         for (source, row) in changes.values::<Credentials>() {
             self.set_credential(source, row);
         }
+
         // A request must be held before its pool is empty, and may go on only once the pool has its backend.
         let held = changes.values::<tables::HeldServices>();
         let (asleep, others) = held.partition(|(_, one)| one.as_ref().is_some_and(HeldService::is_asleep));
         self.hold(asleep);
+
         let routes = changes_of::<Pools>(changes, TableChange::Pool)
             .chain(changes_of::<Hosts>(changes, TableChange::Host))
             .chain(changes_of::<Routes>(changes, TableChange::Route));
@@ -94,6 +98,7 @@ impl IngressService {
         if !routes.is_empty() {
             self.ingress.change(routes);
         }
+
         self.hold(others);
     }
 

@@ -79,6 +79,7 @@ pub(crate) fn run(socket: UnixStream, rows: Option<Changes>) -> io::Result<()> {
         Ok(Frame::Changes(rows)) => rows,
         _ => return Ok(()),
     };
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .thread_name("data-plane")
         .on_thread_start(process::reset_priority)
@@ -89,6 +90,7 @@ pub(crate) fn run(socket: UnixStream, rows: Option<Changes>) -> io::Result<()> {
         tokio::time::sleep(START_TIME).await;
         sampan_heap::release_code()
     });
+
     let (inputs, receiver) = mpsc::channel();
     let served = {
         let _runtime = runtime.enter();
@@ -106,6 +108,7 @@ pub(crate) fn run(socket: UnixStream, rows: Option<Changes>) -> io::Result<()> {
             Ok(())
         })
     };
+
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     let _ = socket.shutdown(Shutdown::Both);
     served
@@ -157,6 +160,7 @@ impl Worker {
                 Ok(Input::End) | Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) => {}
             }
+
             self.state.problem = self.overlay.settle();
             if checked.elapsed() >= FAILURES_INTERVAL {
                 checked = Instant::now();
@@ -166,6 +170,7 @@ impl Worker {
                 ]
                 .concat();
             }
+
             if self.reported.as_ref().is_some_and(|known| *known != self.state) {
                 self.report();
             }

@@ -32,9 +32,11 @@ pub fn narrowest(
         };
         wanted.iter().all(|(resource, amount)| within(resource) >= *amount)
     };
+
     let useful = wanted.keys().flat_map(of).filter(|pool| pool.total > 0);
     let all: Ids = useful.flat_map(|pool| &pool.nodes).copied().collect();
     let mut sets = Vec::from_iter(holds(&all).then(Ids::new));
+
     while !sets.is_empty() {
         let larger = sets.iter().flat_map(|set| {
             let higher = all.iter().filter(move |node| Some(*node) > set.last());
@@ -46,6 +48,7 @@ pub fn narrowest(
             return found;
         }
     }
+
     Vec::new()
 }
 

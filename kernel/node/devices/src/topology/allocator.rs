@@ -232,6 +232,7 @@ impl Allocator {
     ) -> Result<Allocation, Refusal> {
         let cpus = self.choose_cpus(cpu_count(request), nodes, own)?;
         let memory = memory(&request.amounts);
+
         let mut mems = Ids::new();
         let mut claims = Vec::new();
         if !memory.is_empty() {
@@ -239,6 +240,7 @@ impl Allocator {
             let found = nodes.cloned().or_else(|| self.best_nodes(&memory, pools, own));
             mems = &found.ok_or_else(|| Refusal::Unexpected(lack.to_owned()))? & &self.machine.mems;
         }
+
         for (resource, amount) in &request.amounts {
             claims.extend(match (resource, nodes) {
                 (Resource::Cpu, _) | (Resource::Device(_), None) => continue,
@@ -246,6 +248,7 @@ impl Allocator {
                 _ => align::claim(resource, *amount, pools, &mems),
             });
         }
+
         Ok(Allocation {
             container: request.container.clone(),
             is_init: request.is_init,

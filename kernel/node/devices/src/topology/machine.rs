@@ -50,6 +50,7 @@ impl Machine {
             let of = |cpu: &u32| &(&list(&system.join(format!("cpu/cpu{cpu}/{file}"))) & &cpus) | &Ids::from([*cpu]);
             cpus.iter().map(of).collect::<Groups>()
         };
+
         let online = list(&system.join("node/online"));
         let mut nodes = BTreeMap::<u32, NumaNode>::new();
         for id in &online {
@@ -63,10 +64,12 @@ impl Machine {
                 node.memory = memory(&dir, &dir);
             }
         }
+
         if online.is_empty() {
             let node = nodes.entry(0).or_default();
             (node.cpus, node.memory) = (cpus.clone(), memory(&root.join("proc"), &root.join("sys/kernel/mm")));
         }
+
         Machine {
             cores: groups("topology/thread_siblings_list"),
             caches: groups("cache/index3/shared_cpu_list"),

@@ -39,12 +39,14 @@ impl Server {
             .pods
             .get_mut(&number)
             .ok_or_else(|| SetupError("it is gone".to_owned()))?;
+
         let Some(spare) = self
             .spares
             .assign(&pod.assignment(self.spec.max_pids), &pod.listeners)?
         else {
             return Ok(false);
         };
+
         self.waking.pop_front();
         self.by_pid.insert(spare.pid, number);
         for (stream, pipe) in spare.outputs.iter().enumerate() {
@@ -53,10 +55,12 @@ impl Server {
                 pod.stop_signal = Some(libc::SIGKILL);
             }
         }
+
         pod.container
             .take_process(spare.pid, self.spares.cgroup(spare.cgroup.as_deref()), spare.outputs);
         pod.activity.cgroup = spare.cgroup;
         pod.deliver_stop();
+
         if let Some(caller) = pod.starter.take() {
             let state = pod.container.state.clone();
             let warnings = std::mem::take(&mut pod.container.warnings);
@@ -67,6 +71,7 @@ impl Server {
         } else {
             self.changed.insert(number);
         }
+
         self.defer();
         Ok(true)
     }

@@ -119,6 +119,7 @@ impl PluginComparer {
         let _turn = self.turns.acquire().await;
         let candidate = self.host.candidate(name, spec);
         let slot = spec.slot.clone();
+
         let compared = async {
             match spec.world {
                 World::Network => self.compare_in::<NetworkPlugin>(candidate.await?, slot, most).await,
@@ -136,6 +137,7 @@ impl PluginComparer {
                 world => Err(ComparisonError::World(world)),
             }
         };
+
         compared.await.unwrap_or_else(|error| match error {
             ComparisonError::Load(LoadError::Invalid(why)) => refused(&why),
             problem => NodeDiff {
@@ -156,17 +158,20 @@ impl PluginComparer {
             let watches: BTreeSet<String> = plugin.watches()?.into_iter().collect();
             Ok::<_, CallError>((watches, plugin))
         });
+
         let instance = instance.await?;
         let watches = instance
             .as_ref()
             .map(|(watches, _)| watches.clone())
             .unwrap_or_default();
         let watches = Arc::new(watches);
+
         self.make_whole(&watches).await?;
         let inputs = self
             .inspect(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
             .await??;
         let inputs = self.completed(inputs).await?;
+
         let compare = move || {
             let diff = instance.and_then(|(_, plugin)| ask(plugin, &inputs, most));
             NodeDiff {

@@ -41,24 +41,29 @@ impl NetworkController {
         if !self.persister.knows_routes() && !self.data_plane.is_empty::<Routes>() {
             return;
         }
+
         let before = self.ingress_ports.held().cloned();
         if self.update_routes(ops) {
             let addresses = self.ingress_listeners.addresses(&self.node_address);
             let has_hosts = self.ingress_routes.has_hosts();
             self.ingress_ports.want(if has_hosts { addresses } else { Vec::new() });
         }
+
         if self.ingress_ports.are_wanted() {
             // The Secrets of stored routes are read even if no plugin runs.
             self.informers.want(INGRESSES);
         }
+
         let held = self.ingress_ports.settle(&self.objects);
         let addresses = Vec::from_iter(held.iter().map(|(address, _)| *address));
         for port in self.ingress_listeners.listen(&addresses, &mut self.changes) {
             self.ingress_ports.bind_failed(port);
         }
+
         self.listeners.set(ListenerOwner::Ingress, held);
         let failure = self.ingress_listeners.failure(&self.ingress_ports.withheld());
         self.health.set(Part::Ingress, failure);
+
         self.gateway_sockets
             .listen(&self.ingress_routes.listeners, &self.data_plane, &mut self.changes);
         self.health.set(
@@ -67,9 +72,11 @@ impl NetworkController {
         );
         self.health
             .set(Part::IngressFamily, self.ingress_listeners.second_failure());
+
         if before.is_some() && before.as_ref() != self.ingress_ports.held() {
             self.persister.decided();
         }
+
         let hosts = LazyCell::new(|| self.ingress_routes.hosts());
         for event in self.ingress_ports.events(&self.objects, |host| hosts.contains(host)) {
             self.writer.event(event);

@@ -18,6 +18,7 @@ impl NetworkController {
         if self.ingresses.is_current(ingress::Table::Routes) {
             self.persister.routes_planned();
         }
+
         let has_rules = self.slots.is_current(network::Table::Policies);
         if has_rules {
             self.persister.rules_planned();
@@ -28,17 +29,21 @@ impl NetworkController {
         {
             self.persister.isolation_changed();
         }
+
         if self.has_planned_services() {
             self.ipam.set_planned();
         }
+
         if self.ipam.has_recent_reuse() {
             self.persister.expedite();
             let addresses = self.host_network.pods().iter().flat_map(|pod| pod.addresses.iter());
             self.dns_names.store_if_outdated(addresses);
         }
+
         self.inherits = self.inherits && self.may_inherit();
         self.host_network
             .set_closed(!self.persister.knows_rules() && !self.inherits);
+
         // A restart without a file allows nothing. So an empty node gets ready first, and writes at the end of the round.
         if self.persister.has_file() || !self.host_network.pods().is_empty() {
             self.persist();

@@ -97,12 +97,14 @@ impl Connections {
         } else {
             BTreeSet::new()
         };
+
         let [fresh, again] = [fresh, again].map(|left| ConnectionFilter {
             left,
             now,
             services,
             own: &own,
         });
+
         let questions = &fresh.questions() | &again.questions();
         for (family, question) in questions {
             let mut stale = Vec::new();
@@ -118,10 +120,12 @@ impl Connections {
                     self.unanswered.insert(named);
                 }
             })?;
+
             for named in stale {
                 delete(socket, family, &named)?;
             }
         }
+
         if !self.unanswered.is_empty() {
             self.again = fresh.left;
         }

@@ -320,6 +320,7 @@ impl KernelDatapath {
             batch.table();
             batch.delete_table();
             batch.table();
+
             changes.write(&mut batch);
             if replaces {
                 replacement::add_copies(changes, &mut batch);
@@ -328,6 +329,7 @@ impl KernelDatapath {
                 let noted = self.noted(map);
                 batch.add(map, noted.iter().map(|element| (u32::MAX, element)));
             }
+
             match self.socket.submit(&mut batch) {
                 Ok(()) => {
                     let handle = self.socket.table_handle(&self.settings.table).map_err(SendError::Io)?;
@@ -343,6 +345,7 @@ impl KernelDatapath {
                 Err(error) => return Err(error),
             }
         }
+
         Err(SendError::Raced)
     }
 

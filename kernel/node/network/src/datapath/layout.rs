@@ -98,6 +98,7 @@ fn sets_of(family: Family, keys: &'static KeyTypes) -> Vec<SetKind> {
     let mut sets: Vec<SetKind> = ["own", ASSIGNED, "cluster"]
         .map(|name| ranges(named(name, family), family))
         .into();
+
     sets.extend([
         SetKind {
             interval: true,
@@ -128,6 +129,7 @@ fn sets_of(family: Family, keys: &'static KeyTypes) -> Vec<SetKind> {
             ..of("affinity", keys.client, MapValue::Values(keys.target))
         },
     ]);
+
     sets
 }
 
@@ -135,6 +137,7 @@ fn sets_of(family: Family, keys: &'static KeyTypes) -> Vec<SetKind> {
 pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), super::settings::InvalidInterface> {
     sets().into_iter().for_each(|set| changes.set(set));
     let point = |hook, priority, is_nat| Some(HookPoint { hook, priority, is_nat });
+
     changes.chain(
         "spoofing",
         point(Hook::Prerouting, -300, false),
@@ -142,6 +145,7 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
     );
     changes.chain("spoofing-pods", None, rules::spoofing_pods());
     changes.chain("spoofing-nodes", None, rules::spoofing_nodes(settings)?);
+
     changes.chain(
         "refusing",
         point(Hook::Prerouting, -145, false),
@@ -151,6 +155,7 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
     // The first rule has let the packets of open connections pass, which so cost nothing more.
     refusing_own.splice(1..1, FAMILIES.map(silent::recording));
     changes.chain("refusing-own", point(Hook::Output, -145, false), refusing_own);
+
     changes.chain(
         "balancing",
         point(Hook::Prerouting, -100, true),
@@ -161,10 +166,12 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         point(Hook::Output, -100, true),
         rules::by_origin("balance", false),
     );
+
     policies(settings, changes);
     let leaving = [vec![silent::dropping(Family::V6)], rules::leaving(settings)?].concat();
     changes.chain("leaving", point(Hook::Postrouting, 100, true), leaving);
     changes.chain("rejecting", None, rules::reject());
+
     for family in FAMILIES {
         for side in ["inside", "outside"] {
             changes.chain(
@@ -183,6 +190,7 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         changes.add_all(&named("own", family), elements(&settings.pod_ranges, family));
         reject(&settings.service_ranges, family, changes);
     }
+
     without_backend(changes);
     Ok(())
 }

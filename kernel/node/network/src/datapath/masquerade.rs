@@ -29,15 +29,18 @@ impl Masquerade {
                 Expression::Equal(Register(0), start.as_bytes().to_vec()),
             ]
         };
+
         let point = |hook, priority, is_nat| Some(HookPoint { hook, priority, is_nat });
         let whole = format!("{link}\0");
         let mut batch = Batch::new(link, None);
         batch.owned_table();
+
         batch.chain("leaving", point(Hook::Postrouting, 100, true));
         batch.rule(
             "leaving",
             &rule([begins(Meta::InputName, &whole), vec![Expression::Masquerade]]),
         );
+
         batch.chain("entering", point(Hook::Forward, 0, false));
         batch.rule(
             "entering",
@@ -48,6 +51,7 @@ impl Masquerade {
             "entering",
             &rule([begins(Meta::OutputName, &whole), is_new, verdict(Verdict::Drop)]),
         );
+
         let mut owner = Socket::open()?;
         owner.submit(&mut batch)?;
         Ok(Masquerade {

@@ -85,6 +85,7 @@ fn elements(pods: &Pods, changed: &[&PodLink], policies: &Policies) -> Result<El
     let mut put = |name: String, element: Element| {
         found.insert((name, element.key.clone()), element);
     };
+
     for (key, link) in affected(pods, changed) {
         let name = interface_of(key, link)?;
         let (ingress, egress) = policies.chains(key);
@@ -109,12 +110,14 @@ fn elements(pods: &Pods, changed: &[&PodLink], policies: &Policies) -> Result<El
             }
         }
     }
+
     // One pod stands for all of an interface, which thousands may share.
     for link in changed {
         if let Some(key) = pods.with_part(LinkPart::Speaker(link.interface.clone())).next() {
             put("speakers".to_owned(), Element::key(interface_of(key, link)?));
         }
     }
+
     // An address is open unless one of its pods has rules.
     for (family, bytes) in open {
         let key = |set| (named(set, family), bytes.clone());
@@ -124,6 +127,7 @@ fn elements(pods: &Pods, changed: &[&PodLink], policies: &Policies) -> Result<El
             found.insert(key(UNRESTRICTED), Element::key(bytes.clone()));
         }
     }
+
     Ok(found)
 }
 

@@ -281,16 +281,19 @@ impl Policies {
                     FAMILIES.map(|family| among(peers.id, family, is_ingress)).into()
                 }
             };
+
             let ports = match &allowed.ports {
                 None => vec![Vec::new()],
                 Some(ports) => merged(ports).into_iter().map(within).collect(),
             };
+
             for of_peers in &peers {
                 for of_ports in &ports {
                     compiled.push(rule([of_peers.clone(), of_ports.clone(), verdict(allow.clone())]));
                 }
             }
         }
+
         Ok(compiled)
     }
 }

@@ -106,6 +106,7 @@ impl Routes {
                 }
             }
         }
+
         for range in gone {
             let how = there.get(range).copied();
             match self.remove(*range) {
@@ -121,6 +122,7 @@ impl Routes {
                 }
             }
         }
+
         Ok(())
     }
 

@@ -81,6 +81,7 @@ pub(super) fn spoofing_pods() -> Vec<Vec<Expression>> {
         ];
         rules.push(rule([registers.is_family(), sender, verdict(Verdict::Accept)]));
     }
+
     // Neighbour discovery uses link-local addresses, or none yet.
     let registers = PacketRegisters(Family::V6);
     let mut link = vec![0; 16];
@@ -96,6 +97,7 @@ pub(super) fn spoofing_pods() -> Vec<Vec<Expression>> {
         registers.load_source_to(Register(4)),
         Expression::Equal(Register(4), vec![0; 16]),
     ];
+
     for source in [is_link, is_none] {
         let speaks = vec![name(), Expression::In("speakers".to_owned(), Register(0))];
         rules.push(rule([
@@ -106,6 +108,7 @@ pub(super) fn spoofing_pods() -> Vec<Vec<Expression>> {
             verdict(Verdict::Accept),
         ]));
     }
+
     rules.push(rule([vec![Expression::Counter], verdict(Verdict::Drop)]));
     rules
 }

@@ -183,6 +183,7 @@ impl FrontendState {
         let family = family(key);
         let mut found = BTreeMap::new();
         let mut put = |name: String, element: Element| found.insert((name, element.key.clone()), element);
+
         for (side, by, placed) in self.sides() {
             let shape = self.shape(key, (side, by, placed));
             let shape = shape.and_then(|shape| of.shapes.number(&shape));
@@ -195,6 +196,7 @@ impl FrontendState {
             if side != by {
                 continue;
             }
+
             let places = named(&format!("{}-places", side.name()), family);
             let members = named(&format!("{}-members", side.name()), family);
             for (place, to) in (0..).zip(&placed.places) {
@@ -205,11 +207,13 @@ impl FrontendState {
                 }
             }
         }
+
         put(named(COUNTED, family), Element::key(own.clone()));
         let list = self.sources.as_ref().and_then(|list| of.sources.number(list));
         if let Some(list) = list {
             put(named("sourced", family), Element::value(own, number(list)));
         }
+
         found
     }
 }
@@ -296,6 +300,7 @@ impl Frontends {
         changes: &mut Changes,
     ) {
         changes.comes_from(EntryKey::Frontend(*key));
+
         // New numbers are taken before old ones are released, so that shapes used by both keep theirs.
         if let Some(new) = &new {
             for shape in new.shapes(key) {
@@ -305,7 +310,9 @@ impl Frontends {
                 self.sources.take(list, &mut used.sources);
             }
         }
+
         differ(&self.elements(key, old), &self.elements(key, new.as_ref()), changes);
+
         if let Some(old) = old {
             for shape in old.shapes(key) {
                 self.shapes.release(&shape, &mut used.shapes);
@@ -314,6 +321,7 @@ impl Frontends {
                 self.sources.release(list, &mut used.sources);
             }
         }
+
         match new {
             Some(new) => self.all.insert(*key, new),
             None => self.all.remove(key),

@@ -122,9 +122,11 @@ impl State {
                 (EntryKey::Rules(pod), _) => rules.push((pod, None)),
             }
         }
+
         if routes != self.routes {
             self.change_routes(routes, settings, changes);
         }
+
         let mut further = self.further.clone();
         let mut has_other_addresses = false;
         for (key, frontend) in &frontends {
@@ -135,14 +137,17 @@ impl State {
         } else {
             self.further = further;
         }
+
         self.frontends.change(frontends, settings, changes);
         self.policies.change_peers(peers, changes);
+
         if !rules.is_empty() {
             let before = self.policies.clone();
             let keys: Vec<PodKey> = rules.iter().map(|&(pod, _)| pod.clone()).collect();
             self.policies.change_rules(rules, changes).map_err(unfit)?;
             self.set_pods(&keys, self.pods.clone(), &before, changes)?;
         }
+
         Ok(())
     }
 

@@ -67,6 +67,7 @@ pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
     let Some(service) = service.filter(|_| !has_names()) else {
         return Ok(None);
     };
+
     let ports = slice
         .field::<Vec<EndpointPort>>(EndpointSlice::PORTS.name)?
         .into_iter()
@@ -75,6 +76,7 @@ pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
             let protocol = port.protocol.as_deref();
             Some(port_of(name, protocol, port.port?))
         });
+
     let endpoints = endpoints::of(slice)?.into_iter().filter_map(|endpoint| {
         let addresses: Vec<IpAddr> = endpoint
             .addresses
@@ -92,6 +94,7 @@ pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
             ready,
         })
     });
+
     Ok(Some(SliceFacts {
         uid: slice.metadata.uid.clone(),
         service,

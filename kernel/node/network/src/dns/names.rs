@@ -124,6 +124,7 @@ impl DnsNames {
             before_change(&key, value.as_ref());
             changes.set::<T>(&key, value.as_ref());
         };
+
         let mut changes = Changes::default();
         for event in events {
             match event {
@@ -142,6 +143,7 @@ impl DnsNames {
                 }
             }
         }
+
         self.commit(changes);
     }
 

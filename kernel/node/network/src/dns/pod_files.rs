@@ -157,6 +157,7 @@ fn resolv_conf(pod: &Pod, dns: &ClusterDns, of_node: &NodeFiles) -> ResolvConf {
             }
         },
     };
+
     if let Some(config) = &spec.dns_config {
         let servers = config.nameservers.as_deref();
         let searches = config.searches.as_deref();
@@ -167,6 +168,7 @@ fn resolv_conf(pod: &Pod, dns: &ClusterDns, of_node: &NodeFiles) -> ResolvConf {
             }
         }
     }
+
     all
 }
 

@@ -153,9 +153,11 @@ impl Settings {
                 );
                 continue;
             };
+
             let Some(name) = self.entry_name(&place, name, self.records.aliases.len()) else {
                 continue;
             };
+
             let aliases = &self.records.aliases;
             let chain = std::iter::successors(Some(&target), |alias| aliases.get(*alias));
             let is_circular = chain.take(MAX_ALIASES).any(|alias| *alias == name);
@@ -177,6 +179,7 @@ impl Settings {
             }
             return;
         }
+
         let Ok(domains) = serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text) else {
             self.forwarding.stub_domains.clone_from(&before.stub_domains);
             return self.report(
@@ -185,6 +188,7 @@ impl Settings {
                 r#"is not JSON like {"corp.example": ["192.0.2.53"]}"#,
             );
         };
+
         for (given, list) in domains {
             if given.starts_with('*') {
                 self.report(
@@ -194,6 +198,7 @@ impl Settings {
                 );
                 continue;
             }
+
             let Some(domain) = self.entry_name(STUB_DOMAINS, &given, self.forwarding.stub_domains.len()) else {
                 continue;
             };
@@ -201,6 +206,7 @@ impl Settings {
             if texts.is_empty() {
                 self.report(STUB_DOMAINS, &given, r#"has no server in a list like ["192.0.2.53"]"#);
             }
+
             let servers = self.servers(STUB_DOMAINS, texts, own);
             let servers = servers.or_else(|| before.stub_domains.get(&domain).cloned());
             self.forwarding.stub_domains.insert(domain, servers.unwrap_or_default());

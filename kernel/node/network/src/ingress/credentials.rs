@@ -81,6 +81,7 @@ impl IngressCredentials {
             self.publish(&unwanted);
             self.reported.retain(|source| sources.contains_key(source));
             due.retain(|source, _| sources.get(source).is_some_and(Option::is_some));
+
             let mut queue = Vec::from_iter(sources.iter().filter_map(|(source, key)| Some((source, key.as_ref()?))));
             // Those that are nearly due come along, so that many sources need few rounds.
             let soon = Instant::now() + RETRY_DELAY / 2;
@@ -88,6 +89,7 @@ impl IngressCredentials {
             // Clients are refused while a source is unknown, so those come first.
             queue.sort_by_key(|(source, _)| self.known.contains_key(*source));
             let least = Duration::from_secs(sources.len() as u64 / REFRESHES_PER_SECOND);
+
             for (source, key) in queue {
                 self.fetch(&plane, source, key).await;
                 self.publish([source]);
@@ -98,6 +100,7 @@ impl IngressCredentials {
                 };
                 due.insert(source.clone(), Instant::now() + interval);
             }
+
             self.store().await;
             let next = due
                 .values()
@@ -137,6 +140,7 @@ impl IngressCredentials {
                 return;
             }
         };
+
         let known = self.known.entry(source.clone()).or_default();
         if let Some(Credential::Certificate(pem)) = &found
             && let Err(error) = KeyPair::from(pem.clone()).certified()
@@ -147,6 +151,7 @@ impl IngressCredentials {
             }
             return;
         }
+
         self.reported.remove(source);
         *known = found;
     }

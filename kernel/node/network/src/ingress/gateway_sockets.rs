@@ -41,6 +41,7 @@ impl GatewaySockets {
             return;
         }
         (self.applied, self.failure) = (Some(listeners.clone()), None);
+
         let mut wanted = BTreeMap::new();
         for listener in listeners.values() {
             let transport = match listener.protocol {
@@ -53,6 +54,7 @@ impl GatewaySockets {
                     .or_insert(listener);
             }
         }
+
         changes.clear::<ListenerSockets>();
         for (key @ (address, transport), listener) in wanted {
             let row = ListenerSocket {

@@ -71,6 +71,7 @@ impl IngressListeners {
         let is_kept = |address: &SocketAddr, was_https: &bool| {
             (wanted.contains(address) || further.contains(address)) && *was_https == is_https(address)
         };
+
         let mut closed = Vec::new();
         for (address, _) in self
             .open
@@ -79,6 +80,7 @@ impl IngressListeners {
             changes.set::<IngressSockets>(&address, None);
             closed.push(address.port());
         }
+
         self.failed.retain(|address, _| wanted.contains(address));
         let is_due = self.retry.take_if(|at| *at <= Instant::now()).is_some();
         let mut taken = Vec::new();
@@ -102,6 +104,7 @@ impl IngressListeners {
                 }
             }
         }
+
         // A port that fails at the node's own address is another program's.
         let has_failed = |port: u16| self.failed.keys().any(|at| at.port() == port && self.places.has(*at));
         for address in further.into_iter().filter(|address| !has_failed(address.port())) {
@@ -111,6 +114,7 @@ impl IngressListeners {
                 changes.set_with::<IngressSockets>(&address, place.insert(is_https(&address)), Arc::new(socket));
             }
         }
+
         taken
     }
 

@@ -27,6 +27,7 @@ pub fn named_by(entry: &Entry) -> Vec<CredentialSource> {
         }
         _ => return Vec::new(),
     };
+
     let authorities = authorities
         .into_iter()
         .flatten()
@@ -74,6 +75,7 @@ pub fn read(source: &CredentialSource, object: &Object) -> Option<Credential> {
                 .collect()
         }
     };
+
     Some(match source {
         CredentialSource::Certificate(_) => {
             let cert_pem = data.remove("tls.crt")?;

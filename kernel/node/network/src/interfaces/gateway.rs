@@ -43,6 +43,7 @@ impl Gateway {
     fn configure(&self, route_flags: u16) -> Result<(), InterfaceError> {
         let mut node = Netlink::open().context("open a netlink socket")?;
         let index = node.index_of(&self.interface).context("find the overlay's interface")?;
+
         node.set(index, LinkAttribute::Mtu(self.mtu))
             .context("set the overlay's MTU")?;
         node.set(index, LinkAttribute::TxQueueLen(QUEUE_LENGTH))
@@ -50,23 +51,27 @@ impl Gateway {
         if self.range.ranges().is_dual() {
             ipv6::enable(&self.interface).context("enable IPv6 on the overlay's interface")?;
         }
+
         let own: Vec<IpAddr> = self.range.gateway().iter().collect();
         for address in &own {
             node.add_address(index, *address)
                 .context("set the node's address towards pods")?;
         }
         node.set_up(index).context("set the overlay's interface up")?;
+
         for (services, address) in self.services.iter().zip(own) {
             match node.add_route(route_flags, index, services, address) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 result => result.context("set the route to Services")?,
             }
         }
+
         // Reject packets to addresses that no pod has. Otherwise they would be routed outside.
         for range in self.range.ranges().iter() {
             node.refuse_range(range)
                 .context("make unused pod addresses unreachable")?;
         }
+
         let forwarding = format!("/proc/sys/net/ipv4/conf/{}/forwarding", self.interface);
         fs::write(forwarding, "1").context("enable forwarding on the overlay's interface")
     }

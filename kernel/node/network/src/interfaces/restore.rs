@@ -10,12 +10,14 @@ use std::io;
 pub fn restore(owner: &str, interface: &str, uid: &str, node: Addresses, pod: Addresses) -> Result<(), InterfaceError> {
     let mut socket = Netlink::open().context("open a netlink socket")?;
     let (index, alias) = socket.index_and_alias_of(interface).context("find its interface")?;
+
     let id = alias
         .as_deref()
         .and_then(|alias| alias.strip_prefix(&alias_prefix(owner)))
         .unwrap_or(uid);
     // The interface of a dormant pod is its keeper's.
     let is_shared = id != uid;
+
     let pair = VethPair {
         owner: owner.to_owned(),
         uid: id.to_owned(),
@@ -24,6 +26,7 @@ pub fn restore(owner: &str, interface: &str, uid: &str, node: Addresses, pod: Ad
         mtu: 0,
         bandwidth: Default::default(),
     };
+
     let unless_present = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         result => result,
@@ -39,5 +42,6 @@ pub fn restore(owner: &str, interface: &str, uid: &str, node: Addresses, pod: Ad
         };
         routed.context("set its route")?;
     }
+
     Ok(())
 }

@@ -62,6 +62,7 @@ impl NodePorts {
         if !(self.loopback.take_changed() | self.checks.take_changed() | is_due | ends_keeping) {
             return;
         }
+
         let mut wanted = BTreeMap::from_iter(self.loopback.wanted());
         if self.keeps_checks {
             let open = self
@@ -72,12 +73,14 @@ impl NodePorts {
         } else {
             wanted.extend(self.checks.wanted());
         }
+
         for (address, _) in self.open.extract_if(.., |address, _| !wanted.contains_key(address)) {
             changes.set::<Ports>(&address, None);
         }
         for address in self.failed.extract_if(.., |address| !wanted.contains_key(address)) {
             self.health.set(Part::Port(address), None);
         }
+
         for (address, target) in wanted {
             let socket = match self.open.get(&address) {
                 Some((known, _)) if *known == target => None,

@@ -104,6 +104,7 @@ impl FilterPlugins {
         for slot in self.published.extract_if(.., |slot| !is_filled(slot)) {
             changes.set::<Filters>(&slot, None);
         }
+
         for (slot, one) in assignments.slots(World::Filter) {
             let Some((plugin, code)) = one
                 .active
@@ -112,12 +113,14 @@ impl FilterPlugins {
             else {
                 continue;
             };
+
             let digest = plugin.spec.digest.clone();
             let config = plugin.spec.config.clone();
             changes.set_with::<Filters>(slot, &FilterSettings { digest, config }, code);
             self.published.insert(slot.clone());
             self.uncommitted.push(plugin.clone());
         }
+
         for (key, ingress) in objects.of(INGRESSES) {
             let Some(name) = ingress.metadata.annotations.get(network_annotations::ingress::FILTER) else {
                 continue;
@@ -129,6 +132,7 @@ impl FilterPlugins {
                 self.missing(key, ingress, name);
             }
         }
+
         if !self.missed.is_empty() {
             let existing: HashSet<&str> = objects.of(INGRESSES).map(|(_, one)| &*one.metadata.uid).collect();
             self.missed.retain(|(uid, _)| existing.contains(&**uid));

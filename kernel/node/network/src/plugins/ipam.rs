@@ -179,11 +179,13 @@ impl Ipam {
         if let Some(has) = has {
             return Ok(has);
         }
+
         let mut passed = Vec::new();
         let chosen = self.choose_harmless(slot, &pod, &mut passed);
         for (_, address) in &passed {
             self.forget(slot, &placeholder(*address).uid);
         }
+
         let addresses = match (chosen, passed.iter().min()) {
             (Err(_), Some((risk, address))) => {
                 // A pod that accepts no other address has asked for this one, and can wait. Among several it must get one, or the
@@ -207,6 +209,7 @@ impl Ipam {
             }
             (chosen, _) => chosen?,
         };
+
         self.assigned(&pod, addresses.v4);
         Ok(addresses)
     }

@@ -97,6 +97,7 @@ impl TraceContext<'_> {
             self.receive_from_peer(packet, from.as_deref(), &mut steps);
             return steps;
         }
+
         if packet.destination.is_loopback() {
             let (what, whose) = match at {
                 PacketLocation::Host => ("node", "the loopback of this node"),
@@ -106,6 +107,7 @@ impl TraceContext<'_> {
             steps.push(step(what, text, Verdict::Arrives, None));
             return steps;
         }
+
         let address = Address::from(packet.destination);
         match self.frontend(packet) {
             Some(frontend) => self.by_service(packet, frontend, &mut steps),
@@ -119,6 +121,7 @@ impl TraceContext<'_> {
             }
             None => self.leave(packet, None, &mut steps),
         }
+
         steps
     }
 
@@ -204,10 +207,12 @@ impl TraceContext<'_> {
         {
             return;
         }
+
         steps.extend(self.firewall_of_forwarding(packet, way));
         if self.ends_here(packet.destination) {
             return self.arrive(packet, way, steps);
         }
+
         let to = packet.destination;
         let Some(route) = self.route(to) else {
             let (text, verdict) = match (
@@ -226,6 +231,7 @@ impl TraceContext<'_> {
             };
             return steps.push(step("route", text, verdict, way));
         };
+
         steps.push(step("route", toward(packet, route), Verdict::GoesOn, way));
         steps.push(self.peer(&route.via, packet, way));
     }

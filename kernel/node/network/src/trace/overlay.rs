@@ -46,6 +46,7 @@ impl TraceContext<'_> {
             self.routes()
                 .any(|route| route.via == from && route.range.contains(source))
         };
+
         let mut stops = |text| steps.push(step("route", text, Verdict::Stops, None));
         if let Some(from) = from.filter(|from| !may_send(from)) {
             let text = match self.route(packet.source) {
@@ -60,10 +61,12 @@ impl TraceContext<'_> {
             };
             return stops(text);
         }
+
         if self.ends_here(packet.destination) {
             steps.extend(self.firewall_of_forwarding(packet, None));
             return self.arrive(packet, None, steps);
         }
+
         match self.route(packet.destination) {
             None => stops(format!("no node has {}", packet.destination)),
             Some(route) if Some(&*route.via) == from => {

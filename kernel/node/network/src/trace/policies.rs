@@ -45,16 +45,19 @@ impl TraceContext<'_> {
             Direction::Ingress => ("ingress", "from", packet.source),
             Direction::Egress => ("egress", "to", packet.destination),
         };
+
         let rules = self.rules(pod).and_then(|rules| match direction {
             Direction::Ingress => rules.ingress.as_ref(),
             Direction::Egress => rules.egress.as_ref(),
         });
         let Some(rules) = rules else { return true };
+
         if self.allows(rules, other, packet) {
             let text = format!("a policy allows it {toward} {other}");
             steps.push(step(what, text, Verdict::GoesOn, way));
             return true;
         }
+
         let named = isolating(self.objects, &pod.key(), direction);
         let of = format_policies(&named);
         let port = packet.port;

@@ -107,6 +107,7 @@ impl PluginHost {
         if world == sampan_api::plugin::World::Ingress {
             limits.answer = crate::ingress::MAX_ANSWER_BYTES;
         }
+
         let bytes = match engine.precompiled().wasm(&digest) {
             Some(built_in) => Cow::Borrowed(built_in),
             None => Cow::Owned(
@@ -116,6 +117,7 @@ impl PluginHost {
                     .map_err(LoadError::Fetch)?,
             ),
         };
+
         let compile = self.compilers.lock().get(&world).cloned();
         let started = Instant::now();
         let compiled = sampan_tasks::spawn_blocking(move || -> Result<Code, LoadError> {
@@ -129,6 +131,7 @@ impl PluginHost {
             }
             Ok(Arc::new(engine.load(world, &bytes, &config, limits)?))
         });
+
         let code = compiled
             .await
             .map_err(|error| LoadError::Invalid(error.to_string()))??;

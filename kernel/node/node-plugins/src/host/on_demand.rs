@@ -130,6 +130,7 @@ impl OnDemandSlot {
             let answer = loaded.clone().and_then(|loaded| ask(plugin, &loaded));
             answer.map_err(|failure| failures.push((plugin, failure))).ok()
         });
+
         for (plugin, PluginFailure(why)) in failures.iter().filter(|_| !self.is_trial) {
             // If all plugins fail, the input may be the cause, and a rollback would not help.
             if answer.is_some() {
@@ -138,9 +139,11 @@ impl OnDemandSlot {
                 plugin.warn(why)
             }
         }
+
         let Some(answer) = answer else {
             return failures.into_iter().next().map(|(_, failure)| Err(failure));
         };
+
         if let Some(shadow) = self.shadow.clone()
             && let Ok(permit) = self.host.shadow_calls.clone().try_acquire_owned()
         {
@@ -162,6 +165,7 @@ impl OnDemandSlot {
                 });
             });
         }
+
         Some(Ok(answer))
     }
 }

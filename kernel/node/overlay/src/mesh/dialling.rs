@@ -117,6 +117,7 @@ impl Mesh {
         if link.connection.side().is_server() {
             link.confirmed = Some(now);
         }
+
         let name = identity::node(&link.connection, &self.credentials);
         let at = name.as_ref().and_then(|name| self.by_name.get(name)).copied();
         let meant = link.dialled;
@@ -132,17 +133,20 @@ impl Mesh {
             }
             return self.wait(number);
         };
+
         link.peer = Some(at);
         let Some(known) = &mut self.neighbours[at] else { return };
         known.dial = known.dial.filter(|dial| *dial != number);
         let before = known.link.filter(|before| *before != number);
         let peer = &known.peer.name;
         let address = link.connection.remote_address();
+
         if known.is_standing {
             tracing::info!(peer, %address, "connected");
         } else {
             tracing::debug!(peer, %address, "connected on demand");
         }
+
         match before {
             Some(before) if !self.supersedes(number, before, at) => self.retire(number, false, now),
             Some(before) => {
@@ -239,9 +243,11 @@ impl Mesh {
         };
         let Some(at) = link.peer.or(link.dialled) else { return };
         let Some(known) = &mut self.neighbours[at] else { return };
+
         let was_dial = known.dial == Some(number);
         let was_link = known.link == Some(number);
         known.dial = known.dial.filter(|dial| *dial != number);
+
         if was_link {
             if known.is_standing {
                 tracing::info!(peer = known.peer.name, why = %reason, "disconnected");
@@ -250,6 +256,7 @@ impl Mesh {
             if self.is_leaving {
                 return;
             }
+
             let is_usable = |link: &PeerConnection| link.peer == Some(at) && link.is_open() && !link.has_sent_leaving;
             match self
                 .links

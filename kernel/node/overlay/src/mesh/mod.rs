@@ -139,6 +139,7 @@ impl Mesh {
         } = parts.transport;
         let mut random = StdRng::from_seed(parts.seed);
         let seed = rand::RngExt::random(&mut random);
+
         Mesh {
             name: parts.name,
             own: parts.ranges.into_iter().collect(),

@@ -36,6 +36,7 @@ impl Mesh {
         wanted.remove(&self.name);
         let count = wanted.len();
         let all: HashSet<IpNet> = wanted.values().flat_map(|peer| &peer.ranges).copied().collect();
+
         for at in 0..self.neighbours.len() {
             let Some(known) = &mut self.neighbours[at] else {
                 continue;
@@ -51,6 +52,7 @@ impl Mesh {
             }
         }
         self.end_grace(now);
+
         let mut at = 0;
         for peer in wanted.into_values() {
             while self.neighbours.get(at).is_some_and(Option::is_some) {
@@ -58,6 +60,7 @@ impl Mesh {
             }
             self.add_peer(at, peer, now);
         }
+
         self.choose_standing(count, now);
         self.compute_routes(now);
         self.schedule_report(now);

@@ -64,18 +64,21 @@ impl Mesh {
             self.stage(outgoing, packet, 0);
             return None;
         };
+
         let link = self.links[at].as_mut()?;
         let mut datagrams = link.connection.datagrams();
         let room = datagrams.max_size().unwrap_or_default();
         if self.arena.capacity() < packet.len() + 4096 {
             self.arena.reserve(ARENA_SIZE);
         }
+
         let known = link
             .since
             .is_some_and(|since| now.saturating_duration_since(since) > MTU_DISCOVERY_TIME);
         if known && offload.segments == Segments::One {
             lower_mss(packet, &ip, !offload.unfinished, room.saturating_sub(1));
         }
+
         let mut behind = 0;
         let length = packet.len();
         let done = segment_packet(packet, &ip, &offload, room, &mut self.arena, |datagram| {
@@ -85,6 +88,7 @@ impl Mesh {
             let _ = datagrams.send(datagram, true);
         });
         neighbour.drops.add(Reason::Behind, behind);
+
         match done {
             Ok(()) => self.wait(at),
             Err(SegmentError::Malformed) => neighbour.drops.count(Reason::Malformed),
@@ -126,6 +130,7 @@ impl Mesh {
             self.flush(sink);
             self.joining = Some(at);
         }
+
         let Some(Some(link)) = self.links.get_mut(at) else {
             return (onward, false);
         };
@@ -133,6 +138,7 @@ impl Mesh {
         let Some(neighbour) = self.neighbours[from].as_mut() else {
             return (onward, false);
         };
+
         let mut datagrams = link.connection.datagrams();
         while let Some(mut packet) = datagrams.recv() {
             if packet[..] == *LEAVING {
@@ -145,11 +151,13 @@ impl Mesh {
                 notices.push(notice);
                 continue;
             }
+
             let length = packet.len();
             if length < 2 {
                 neighbour.drops.count(Reason::Malformed);
                 continue;
             }
+
             let kind = packet.get_u8();
             let permits = |ip: &Ip| match ip {
                 ip if !neighbour.allows_source(ip.source) => Err(Reason::Spoofed),

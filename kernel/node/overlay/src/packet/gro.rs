@@ -52,6 +52,7 @@ impl GroBuffer {
         let Some(ip) = Ip::of(&packet) else {
             return Err((Reason::Malformed, packet));
         };
+
         if kind == CHECKSUM_COMPLETE {
             if let Err(reason) = permits(&ip) {
                 return Err((reason, packet));
@@ -60,10 +61,12 @@ impl GroBuffer {
             sink(&Offload::default().write(), &[packet]);
             return Ok(());
         }
+
         let headers = ip.headers(&packet).filter(|_| kind == CHECKSUM_PARTIAL);
         let Some(headers) = headers else {
             return Err((Reason::Malformed, packet));
         };
+
         if !self.follows(&packet, &ip, headers) {
             if let Err(reason) = permits(&ip) {
                 return Err((reason, packet));
@@ -72,6 +75,7 @@ impl GroBuffer {
             self.begin(packet, ip, headers);
             return Ok(());
         }
+
         let length = packet.len() - headers;
         self.sealed = length < self.size;
         if ip.protocol == TCP {
@@ -114,6 +118,7 @@ impl GroBuffer {
         {
             return false;
         }
+
         let head = &self.head[OFFLOAD..];
         let alike = |from: usize, to: usize| head[from..to] == packet[from..to];
         let at = ip.header;
@@ -122,6 +127,7 @@ impl GroBuffer {
             4 => alike(0, 2) && alike(6, 10) && alike(12, at),
             _ => alike(0, 4) && alike(6, at),
         };
+
         let transport = match ip.protocol {
             TCP => {
                 let sequence = |packet: &[u8]| packet[at + 4..at + 8].try_into().map(u32::from_be_bytes).ok();
@@ -137,6 +143,7 @@ impl GroBuffer {
             }
             _ => alike(at, at + 4),
         };
+
         network && transport
     }
 
@@ -145,6 +152,7 @@ impl GroBuffer {
         let Some(ip) = self.ip.take() else { return };
         let word = |number: usize| u16::try_from(number).unwrap_or(u16::MAX);
         let headers = self.head.len() - OFFLOAD;
+
         let segments = match (self.parts.len(), ip.protocol) {
             (1, _) => Segments::One,
             (_, UDP) => Segments::Udp,
@@ -159,6 +167,7 @@ impl GroBuffer {
             headers: word(headers),
             v6: ip.source.is_ipv6(),
         };
+
         self.head[..OFFLOAD].copy_from_slice(&offload.write());
         if segments != Segments::One {
             let head = &mut self.head[OFFLOAD..];
@@ -171,6 +180,7 @@ impl GroBuffer {
                 head[ip.header + 4..ip.header + 6].copy_from_slice(&word(transport).to_be_bytes());
             }
         }
+
         sink(&self.head, &self.parts);
         self.head.clear();
         self.parts.clear();

@@ -95,15 +95,18 @@ fn segments(packet: &mut [u8], ip: &Ip, headers: usize, size: usize, mut lay: im
     } else {
         (0, 0)
     };
+
     // Packets that are never fragmented need no identification (RFC 6864, section 4.1).
     let numbered = header[0] >> 4 == 4 && !ip.whole;
     let id = u16::from_be_bytes([header[4], header[5]]);
     let last = payload.len().saturating_sub(1) / size;
+
     let checksum = ip.header + ip.checksum_at();
     let mut at = 0u32;
     let mut stated = usize::MAX;
     for (number, part) in payload.chunks(size).enumerate() {
         let transport = headers - ip.header + part.len();
+
         if numbered {
             let id = id.wrapping_add(u16::try_from(number).unwrap_or_default());
             header[4..6].copy_from_slice(&id.to_be_bytes());
@@ -111,6 +114,7 @@ fn segments(packet: &mut [u8], ip: &Ip, headers: usize, size: usize, mut lay: im
         if numbered || stated != part.len() {
             set_length(header, ip.header, headers + part.len());
         }
+
         if stated != part.len() {
             let sum = checksum::folded(ip.pseudo_header(transport));
             header[checksum..checksum + 2].copy_from_slice(&sum.to_be_bytes());
@@ -120,12 +124,14 @@ fn segments(packet: &mut [u8], ip: &Ip, headers: usize, size: usize, mut lay: im
             }
             stated = part.len();
         }
+
         if tcp {
             header[ip.header + 4..ip.header + 8].copy_from_slice(&sequence.wrapping_add(at).to_be_bytes());
             let ends = if number == last { FIN_PSH } else { 0 };
             let begins = if number == 0 { CWR } else { 0 };
             header[ip.header + 13] = flags & (!(FIN_PSH | CWR) | ends | begins);
         }
+
         lay(CHECKSUM_PARTIAL, [header, part]);
         at = at.wrapping_add(u32::try_from(part.len()).unwrap_or_default());
     }

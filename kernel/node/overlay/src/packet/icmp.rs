@@ -26,6 +26,7 @@ pub(crate) fn too_large(packet: &[u8], ip: &Ip, mtu: usize) -> Vec<u8> {
             answer[20..22].copy_from_slice(&[3, 4]);
             answer[24..28].copy_from_slice(&mtu.min(0xffff).to_be_bytes());
             answer.extend_from_slice(quoted);
+
             let length = answer.len();
             set_length(&mut answer, 20, length);
             let sum = !checksum::folded(checksum::sum(&answer[20..]));
@@ -43,6 +44,7 @@ pub(crate) fn too_large(packet: &[u8], ip: &Ip, mtu: usize) -> Vec<u8> {
             answer[40] = 2;
             answer[44..48].copy_from_slice(&mtu.to_be_bytes());
             answer.extend_from_slice(quoted);
+
             let length = answer.len();
             set_length(&mut answer, 40, length);
             let pseudo = Ip::of(&answer).map_or(0, |ip| ip.pseudo_header(length - 40));

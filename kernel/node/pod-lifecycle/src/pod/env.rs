@@ -37,6 +37,7 @@ pub fn variables(
             }
         }
     }
+
     for variable in container.env.iter().flatten() {
         let value = match &variable.value_from {
             Some(core::EnvVarSource {
@@ -50,6 +51,7 @@ pub fn variables(
             variables.insert(variable.name.clone(), value);
         }
     }
+
     Ok(variables)
 }
 
@@ -67,6 +69,7 @@ fn value_from(
     if let Some(selector) = &from.resource_field_ref {
         return fields::resource(pod, Some(container), facts, selector).map(Some);
     }
+
     let (kind, name, key, optional, data) = if let Some(selector) = &from.config_map_key_ref {
         // The kubelet would not start the container for a required key in `binaryData`, but manifests for Sampan have such keys.
         let data = match selector.optional {
@@ -82,6 +85,7 @@ fn value_from(
             "unsupported valueFrom: expected configMapKeyRef, secretKeyRef, fileKeyRef, fieldRef or resourceFieldRef",
         ));
     };
+
     let Some(mut data) = data else { return Ok(None) };
     match (data.remove(key), optional) {
         (Some(value), _) => Ok(Some(text(value))),

@@ -64,6 +64,7 @@ fn find(text: &str, key: &str) -> io::Result<Option<String>> {
         if name.is_empty() || name.ends_with([' ', '\t']) {
             return Err(invalid("no name stands directly before '='"));
         }
+
         let mut value = String::new();
         // As in a shell, a space ends the assignment.
         if !rest.starts_with([' ', '\t']) {
@@ -82,10 +83,12 @@ fn find(text: &str, key: &str) -> io::Result<Option<String>> {
             }
             value.push_str(end);
         }
+
         if name == key {
             return Ok(Some(value));
         }
     }
+
     Ok(None)
 }
 

@@ -82,6 +82,7 @@ pub fn resource(
         let name = selector.container_name.as_deref().unwrap_or_default();
         ConfigError::config(format!("resourceFieldRef: container \"{name}\" not found in the pod"))
     })?;
+
     let resources = container.resources.clone().unwrap_or_default();
     let (kind, name) = selector.resource.split_once('.').unwrap_or(("", ""));
     let find = |map: &Option<BTreeMap<String, Quantity>>| map.as_ref().and_then(|map| map.get(name)).cloned();
@@ -90,12 +91,14 @@ pub fn resource(
         "requests" => find(&resources.requests).or_else(|| find(&resources.limits)),
         _ => return Err(wrong_resource(&selector.resource)),
     };
+
     let divisor = selector
         .divisor
         .as_ref()
         .map(|q| q.0.as_str())
         .filter(|q| !q.is_empty() && *q != "0")
         .unwrap_or("1");
+
     let amount = match (name, quantity, kind) {
         (_, Some(quantity), _) => scaled(name, &quantity.0)?,
         ("cpu", None, "limits") => facts.node_milli_cpu,

@@ -152,11 +152,13 @@ fn oom_score_adj(pod: &Pod, container: &core::Container, node_memory: u64) -> i3
         QosClass::BestEffort => return 1000,
         _ => {}
     }
+
     let request = |one: &core::Container| {
         quantity::container_requests(one)
             .get("memory")
             .map_or(0, |text| quantity::amount("memory", text))
     };
+
     let mut requested = i128::from(request(container));
     // A sidecar is not killed before all the containers that it serves.
     if is_sidecar(container.restart_policy.as_deref())
@@ -164,6 +166,7 @@ fn oom_score_adj(pod: &Pod, container: &core::Container, node_memory: u64) -> i3
     {
         requested = requested.max(least.into());
     }
+
     // The containers share what the pod requests beyond their sum.
     if let Some(of_pod) = spec
         .resources
@@ -175,6 +178,7 @@ fn oom_score_adj(pod: &Pod, container: &core::Container, node_memory: u64) -> i3
         let rest = (quantity::amount("memory", &of_pod.0) - sum.total()).max(0);
         requested += i128::from(rest) / quantity::containers(spec).count().max(1) as i128;
     }
+
     let share = 1000 * requested / i128::from(node_memory.max(1));
     (1000 - i32::try_from(share).unwrap_or(1000)).clamp(3, 999)
 }

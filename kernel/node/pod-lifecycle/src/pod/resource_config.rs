@@ -87,6 +87,7 @@ impl ResourceConfig {
         let Some(spec) = &pod.spec else { return Vec::new() };
         let policies = &self.policies;
         let is_pinned = can_be_pinned(pod);
+
         let pinned = |(name, text): (&str, &str)| {
             let amount = quantity::amount(name, text).unsigned_abs();
             let (applies, resource, unit) = match (name, memory_resource(name)) {
@@ -100,6 +101,7 @@ impl ResourceConfig {
             };
             (applies && amount > 0 && amount.is_multiple_of(unit)).then_some((resource, amount / unit))
         };
+
         let init = spec
             .init_containers
             .iter()
@@ -116,6 +118,7 @@ impl ResourceConfig {
                     .collect(),
             });
         let all = Vec::from_iter(all);
+
         if all.iter().all(|one| one.amounts.is_empty()) {
             Vec::new()
         } else {

@@ -51,9 +51,11 @@ pub fn apparmor(pod: &Pod, container: &core::Container) -> Result<AppArmorReques
     if own.is_some_and(|own| own.privileged == Some(true)) {
         return Ok(AppArmorRequest::Unconfined);
     }
+
     fn of_field(profile: &core::AppArmorProfile) -> (&str, &str) {
         (&profile.type_, profile.localhost_profile.as_deref().unwrap_or_default())
     }
+
     let annotations = &pod.metadata.annotations;
     let key = format!("{APPARMOR_ANNOTATION}{}", container.name);
     let annotated = annotations.as_ref().and_then(|all| all.get(&key));
@@ -66,6 +68,7 @@ pub fn apparmor(pod: &Pod, container: &core::Container) -> Result<AppArmorReques
                 .strip_prefix("localhost/")
                 .map_or((text, ""), |name| ("Localhost", name)),
         });
+
     let of_pod = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
     let of_pod = of_pod.and_then(|context| context.app_armor_profile.as_ref());
     let own = own.and_then(|own| own.app_armor_profile.as_ref());
@@ -98,10 +101,12 @@ pub fn settings(pod: &Pod, container: &core::Container) -> Result<SecuritySettin
         .unwrap_or_default();
     let own = container.security_context.clone().unwrap_or_default();
     let privileged = own.privileged == Some(true);
+
     let mut groups = Vec::new();
     for group in of_pod.supplemental_groups.iter().flatten().chain(&of_pod.fs_group) {
         groups.extend(id("group", Some(*group))?);
     }
+
     let profile = own.seccomp_profile.as_ref().or(of_pod.seccomp_profile.as_ref());
     let unconfined = privileged || profile.is_some_and(|profile| profile.type_ == "Unconfined");
     let of_node = profile.filter(|profile| profile.type_ == "Localhost" && !privileged);

@@ -38,9 +38,11 @@ fn add(all: &mut BTreeMap<String, String>, service: &Service) {
     let Some(address) = address.filter(|_| spec.type_.as_deref() != Some("ExternalName")) else {
         return;
     };
+
     let ports = spec.ports.as_deref().unwrap_or_default();
     let Some(first) = ports.first() else { return };
     let prefix = variable(name);
+
     let mut set = |name: String, value: String| drop(all.insert(name, value));
     set(format!("{prefix}_SERVICE_HOST"), address.to_string());
     set(format!("{prefix}_SERVICE_PORT"), first.port.to_string());
@@ -52,6 +54,7 @@ fn add(all: &mut BTreeMap<String, String>, service: &Service) {
             );
         }
     }
+
     set(format!("{prefix}_PORT"), url(address, first));
     for port in ports {
         let protocol = protocol(port);

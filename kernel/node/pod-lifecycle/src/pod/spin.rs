@@ -87,6 +87,7 @@ fn route(component: &PreparedComponent, path: &str, values: &Values<'_>, left: &
         digest: digest_of(&component.module_path),
         ..Route::default()
     };
+
     for (name, value) in &settings.env {
         route
             .env
@@ -102,6 +103,7 @@ fn route(component: &PreparedComponent, path: &str, values: &Values<'_>, left: &
         let name = spend(name, left)?.to_owned();
         route.config.insert(name, expand(template, values, left)?);
     }
+
     for template in &settings.allowed_hosts {
         let pattern = expand(template, values, left)?;
         // An empty variable stands for a host that is not used, as in Spin.
@@ -115,6 +117,7 @@ fn route(component: &PreparedComponent, path: &str, values: &Values<'_>, left: &
         }
         route.allowed_hosts.push(pattern);
     }
+
     route.mounts.extend(component.files.iter().map(|files| Mount {
         host: files.clone(),
         volume: None,

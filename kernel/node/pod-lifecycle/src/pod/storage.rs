@@ -25,6 +25,7 @@ pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
     let limit = quantity::pod_limit(spec, "ephemeral-storage", quantity::units);
     let held = |name: &str| dirs.held.get(name).copied().unwrap_or(0);
     let mut total = held("");
+
     for volume in spec.volumes.iter().flatten() {
         let Some(source) = volume.empty_dir.as_ref().filter(|source| is_on_disk(source)) else {
             continue;
@@ -41,6 +42,7 @@ pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
         }
         total += used;
     }
+
     let limit = limit?;
     let of_container = |container: &Container| {
         [&dirs.rootfs, &dirs.logs]
@@ -48,6 +50,7 @@ pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
             .into_iter()
             .sum::<u64>()
     };
+
     let ephemeral = super::ephemeral::containers(spec);
     let all = spec
         .init_containers
@@ -58,12 +61,14 @@ pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
     let used: Vec<_> = all.map(|container| (container, of_container(container))).collect();
     total += used.iter().map(|(_, used)| used).sum::<u64>();
     total += dirs.files.iter().map(|dir| usage(dir)).sum::<u64>();
+
     if total > limit {
         return Some(format!(
             "Pod ephemeral local storage usage exceeds the total limit of containers {}.",
             quantity::format_bytes(limit)
         ));
     }
+
     used.into_iter().find_map(|(container, used)| {
         let limit = storage_limit(container)?;
         exceeds(used, limit).then(|| {

@@ -272,6 +272,7 @@ fn empty_dir(
             ));
         }
     };
+
     let mode = if group.is_some() { 0o2777 } else { 0o777 };
     if !place.exists() {
         // The directory is prepared under a temporary name, because an existing one is never changed. Names of volumes
@@ -283,6 +284,7 @@ fn empty_dir(
             .and_then(|()| fs::rename(&aside, place))
             .map_err(failed)?;
     }
+
     if in_memory {
         let limit = source.size_limit.as_ref();
         let size = limit.and_then(|limit| sampan_api::quantity::units(&limit.0).ok());
@@ -297,6 +299,7 @@ fn empty_dir(
         }
         .map_err(failed)?;
     }
+
     Ok(())
 }
 

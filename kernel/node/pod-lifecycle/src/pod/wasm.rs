@@ -44,6 +44,7 @@ pub fn check(pod: &Pod, container: &Container) -> Result<(), ConfigError> {
             return Err(refused(field, "it has no programs; use httpGet, tcpSocket or grpc"));
         }
     }
+
     for (field, hook) in [
         ("lifecycle.postStart.exec", &lifecycle.post_start),
         ("lifecycle.preStop.exec", &lifecycle.pre_stop),
@@ -52,10 +53,12 @@ pub fn check(pod: &Pod, container: &Container) -> Result<(), ConfigError> {
             return Err(refused(field, "it has no programs; use httpGet or sleep"));
         }
     }
+
     if !matches!(lifecycle.stop_signal.as_deref(), None | Some("SIGTERM" | "SIGKILL")) {
         let why = "WASI has no signals; use SIGTERM or SIGKILL";
         return Err(refused("this lifecycle.stopSignal", why));
     }
+
     let context = container.security_context.clone().unwrap_or_default();
     if context.privileged == Some(true) {
         let why = "WASI reaches neither devices nor the kernel; leave it out";
@@ -68,11 +71,13 @@ pub fn check(pod: &Pod, container: &Container) -> Result<(), ConfigError> {
             return Err(refused(&field, "no call of WASI uses it; leave it out"));
         }
     }
+
     let Some(spec) = &pod.spec else { return Ok(()) };
     if spec.host_users == Some(false) {
         let why = "its runner is a program of the node; use runAsNonRoot or runAsUser";
         return Err(refused("hostUsers: false", why));
     }
+
     let target = ephemeral::named(pod, &container.name);
     let target = target.and_then(|own| own.target_container_name.as_deref());
     let why = "it joins no process namespace; leave it out";
@@ -82,6 +87,7 @@ pub fn check(pod: &Pod, container: &Container) -> Result<(), ConfigError> {
     if spec.share_process_namespace == Some(true) {
         return Err(refused("shareProcessNamespace", why));
     }
+
     Ok(())
 }
 

@@ -249,12 +249,14 @@ fn started(
     if container.attempt != attempt || !matches!(container.state, State::Starting(_)) {
         return;
     }
+
     container.container_id = container_id;
     container.ran = true;
     container.create_tries = 0;
     container.state = State::Running { since: at };
     // The start has written the volumes, maybe after an update with newer objects.
     actual.volumes.expedite();
+
     if spec.post_start {
         // The probes begin when the hook has succeeded.
         step.act(Action::RunHook {
@@ -265,6 +267,7 @@ fn started(
     } else {
         probe::begin(spec, container, now);
     }
+
     step.inform(Some(index), "Created", format!("Created container {}", spec.name));
     step.inform(Some(index), "Started", format!("Started container {}", spec.name));
 }

@@ -172,6 +172,7 @@ impl Desired {
         let spec = pod.spec.clone().unwrap_or_default();
         let restart = Restart::named(spec.restart_policy.as_deref()).unwrap_or(Restart::Always);
         let size = Size::of(Some(&pod_resources(&spec)));
+
         let init = spec.init_containers.iter().flatten().map(|container| {
             let sidecar = is_sidecar(container.restart_policy.as_deref());
             ContainerSpec::new(
@@ -194,6 +195,7 @@ impl Desired {
                     .map(|c| ContainerSpec::new(c, Role::Ephemeral, restart, &size)),
             )
             .collect();
+
         let grace = seconds(spec.termination_grace_period_seconds.unwrap_or(30));
         let deletion = match (
             &pod.metadata.deletion_timestamp,
@@ -202,6 +204,7 @@ impl Desired {
             (None, _) => Deletion::No,
             (Some(_), asked) => Deletion::Graceful(asked.map_or(grace, seconds)),
         };
+
         Desired {
             uid: pod.metadata.uid.clone().unwrap_or_default(),
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),

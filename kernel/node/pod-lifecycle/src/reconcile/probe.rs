@@ -31,6 +31,7 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
         if !container.state.is_running() {
             continue;
         }
+
         let is_stopping = actual.stop.is_some() || container.kill_at.is_some();
         let spec = &desired.containers[index];
         for (kind, probing) in &mut container.probes {
@@ -40,6 +41,7 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
             // A probe wakes a sleeper, so only one that has yet to pass goes on.
             let has_passed = probing.failures == 0 && (container.ready || *kind == ProbeKind::Liveness);
             let is_paused = actual.is_asleep && has_passed;
+
             let Some(probe) = spec
                 .probe(*kind)
                 .filter(|_| its_turn && !is_paused && !probing.under_way)
@@ -50,6 +52,7 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
                 step.wake(probing.due);
                 continue;
             }
+
             probing.under_way = true;
             // Periods count from the due time, so that delays do not add up. Missed probes are not made up for.
             if now - probing.due > probe.period / 2 {
@@ -78,6 +81,7 @@ pub(super) fn answered(
     let (Some(probe), Some(probing)) = (spec.probe(kind), container.probes.get_mut(&kind)) else {
         return;
     };
+
     probing.under_way = false;
     if let ProbeResult::Unknown(message) = result {
         probing.due += probe.period;
@@ -89,6 +93,7 @@ pub(super) fn answered(
         let message = format!("{} probe warning: {message}", kind.title());
         step.warn(Some(index), "ProbeWarning", message);
     }
+
     let counts = record(probing, probe, kind, !matches!(result, ProbeResult::Failure(_)));
     if let ProbeResult::Failure(message) = result {
         if counts {

@@ -26,6 +26,7 @@ pub(super) fn follow_images(desired: &Desired, actual: &mut Actual, now: Millis,
         if *image == spec.image || container.pull == Pull::UnderWay {
             continue;
         }
+
         if !container.state.is_alive() {
             image.clone_from(&spec.image);
             (container.pull, container.create_tries) = (Pull::Unknown, 0);

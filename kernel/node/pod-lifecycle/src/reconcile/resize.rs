@@ -28,6 +28,7 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
         let resize = &mut container.resize;
         let differs = |resource: &String| resize.applied.differs(&spec.size, resource);
         let needs_restart = spec.restarts_for.iter().any(differs);
+
         match &resize.progress {
             Progress::UnderWay(_) | Progress::Restarting => continue,
             Progress::Infeasible(size) if *size == spec.size && !needs_restart => continue,
@@ -41,6 +42,7 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
             Progress::Idle if resize.applied == spec.size => continue,
             Progress::Idle | Progress::Infeasible(_) => resize.error = None,
         }
+
         if needs_restart {
             resize.progress = Progress::Restarting;
             container.is_replaced = true;
@@ -106,6 +108,7 @@ pub(super) fn ended(
     let Progress::UnderWay(size) = resize.progress.clone() else {
         return;
     };
+
     let (progress, reason, message) = match result {
         ResizeResult::Done => {
             *resize = Resize::new(size);
@@ -120,6 +123,7 @@ pub(super) fn ended(
         ResizeResult::Failed(message) => (Progress::Failed(size, now + RETRY_DELAY), "ResizeError", message),
         ResizeResult::Infeasible(message) => (Progress::Infeasible(size), "ResizeInfeasible", message),
     };
+
     resize.progress = progress;
     if resize.error.replace(message.clone()).as_ref() != Some(&message) {
         step.warn(index, reason, message);

@@ -41,6 +41,7 @@ pub(super) fn restart_all(desired: &Desired, actual: &mut Actual, now: Millis, s
     let Some(trigger) = trigger(desired, actual) else {
         return false;
     };
+
     let count = desired
         .containers
         .iter()
@@ -60,12 +61,14 @@ pub(super) fn restart_all(desired: &Desired, actual: &mut Actual, now: Millis, s
             );
         }
     }
+
     if actual.containers[..count]
         .iter()
         .any(|container| container.state.is_alive())
     {
         return true;
     }
+
     let not_before = actual.restart_time(trigger, now);
     let reason = if now < not_before {
         "CrashLoopBackOff"
@@ -84,6 +87,7 @@ pub(super) fn restart_all(desired: &Desired, actual: &mut Actual, now: Millis, s
             container.state = State::Waiting(waiting.clone());
         }
     }
+
     actual.initialized = false;
     false
 }

@@ -118,6 +118,7 @@ fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContaine
         let Some(container) = actual.containers.get_mut(survivor.index) else {
             continue;
         };
+
         // A restart of all containers has dealt with this run, whatever its exit code.
         if restart_rules::may_restart_all(desired)
             && container
@@ -127,12 +128,14 @@ fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContaine
         {
             continue;
         }
+
         // Only the latest run counts.
         if survivor.attempt < container.attempt
             || (survivor.attempt == container.attempt && container.state.ended().is_some())
         {
             continue;
         }
+
         container.attempt = survivor.attempt;
         container.container_id = survivor.container_id;
         container.ran = true;
@@ -142,10 +145,12 @@ fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContaine
             };
             probe::begin(&desired.containers[survivor.index], container, now);
         }
+
         if let Some(exit) = survivor.exit {
             apply_report::exited(actual, survivor.index, survivor.attempt, exit, now);
         }
     }
+
     // Running according to the status, but unknown to the shim.
     let lost = |index: usize, container: &Container| {
         container.state.is_running() && !known.contains(&(index, container.attempt))
@@ -189,6 +194,7 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, pod:
         ..Container::default()
     };
     container.ran = container.last.is_some();
+
     let state = seen.state.clone().unwrap_or_default();
     if let Some(running) = state.running {
         container.state = State::Running {
@@ -206,6 +212,7 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, pod:
     } else {
         container.state = State::Waiting(Waiting::default());
     }
+
     container
 }
 

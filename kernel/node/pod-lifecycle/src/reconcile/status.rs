@@ -25,6 +25,7 @@ pub fn status(desired: &Desired, actual: &mut Actual, host_ips: &[String], now: 
     let init = statuses(Role::is_init);
     let main = statuses(|role| role == Role::Main);
     let ephemeral = statuses(|role| role == Role::Ephemeral);
+
     let phase = phase(desired, actual);
     let conditions = conditions(desired, actual, phase, now);
     let terminal = actual.terminal.as_ref();
@@ -33,6 +34,7 @@ pub fn status(desired: &Desired, actual: &mut Actual, host_ips: &[String], now: 
     } else {
         &desired.size
     };
+
     core::PodStatus {
         resources: (*size != size::Size::default()).then(|| size.resources()),
         allocated_resources: desired.size.resources().requests,
@@ -205,6 +207,7 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
             outcome(terminal.succeeded)
         };
     }
+
     let mains = || {
         desired
             .containers
@@ -212,6 +215,7 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
             .zip(&actual.containers)
             .filter(|(spec, _)| spec.role == Role::Main)
     };
+
     let deleted = actual
         .stop
         .as_ref()
@@ -219,9 +223,11 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
     if deleted && !actual.is_alive() && mains().any(|(_, container)| container.state.ended().is_some()) {
         return outcome(mains().all(|(_, container)| container.state.ended().is_some_and(Terminated::has_succeeded)));
     }
+
     if !actual.initialized && !restart_rules::may_restart_all(desired) {
         return "Pending";
     }
+
     let began = |container: &Container| match &container.state {
         State::Running { .. } | State::Terminated(_) => true,
         State::Starting(_) | State::Waiting(_) => container.last.is_some(),

@@ -14,9 +14,11 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
     if actual.forgotten {
         return step;
     }
+
     stop::notice(desired, actual, now, &mut step);
     replace::resume(actual, now);
     finish(desired, actual, now);
+
     let is_restarting = restart_rules::restart_all(desired, actual, now, &mut step);
     let is_wanted = actual.stop.is_none() && actual.terminal.is_none() && !is_restarting;
     if is_wanted && actual.hold.is_some() {
@@ -37,6 +39,7 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
         probe::schedule(desired, actual, now, &mut step);
         periodic::update_volumes(desired, actual, now, &mut step);
     }
+
     stop::advance(desired, actual, now, &mut step);
     if let Some(at) = actual.awaited_replacement(now) {
         step.wake(at);

@@ -118,6 +118,7 @@ impl Hierarchy {
             let Some(path) = mount.split(' ').nth(4).map(PathBuf::from) else {
                 continue;
             };
+
             let mut fields = filesystem.split(' ');
             match fields.next() {
                 Some("cgroup2") => unified = unified.or(Some(path)),
@@ -142,6 +143,7 @@ impl Hierarchy {
                 _ => {}
             }
         }
+
         if let Some(path) = unified {
             let there = of_v2(&path);
             let new = |name: &&str| !mounts.iter().any(|mount| mount.controllers.contains(name));
@@ -156,6 +158,7 @@ impl Hierarchy {
                 });
             }
         }
+
         Hierarchy { mounts }
     }
 

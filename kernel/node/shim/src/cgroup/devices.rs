@@ -69,10 +69,12 @@ fn filter(numbers: &[Number]) -> Vec<u64> {
     const EXIT: u64 = 0x95;
     const FROM_CONTEXT: u64 = 1 << 4;
     const WRITE: u32 = 4 << 16;
+
     // The layout of `bpf_insn` on a little-endian machine.
     let step = |code: u64, registers: u64, offset: u64, value: u32| {
         code | (registers << 8) | (offset << 16) | (u64::from(value) << 32)
     };
+
     // Register 2 gets the access and the kind, 3 the major number, and 4 the minor one.
     let mut steps = vec![
         step(LOAD, FROM_CONTEXT | 2, 0, 0),
@@ -80,6 +82,7 @@ fn filter(numbers: &[Number]) -> Vec<u64> {
         step(LOAD, FROM_CONTEXT | 4, 8, 0),
         step(AND, 2, 0, WRITE | 0xffff),
     ];
+
     for number in numbers {
         let kind = if number.is_block { 1 } else { 2 };
         steps.extend([
@@ -90,6 +93,7 @@ fn filter(numbers: &[Number]) -> Vec<u64> {
             step(EXIT, 0, 0, 0),
         ]);
     }
+
     steps.extend([step(SET, 0, 0, 1), step(EXIT, 0, 0, 0)]);
     steps
 }

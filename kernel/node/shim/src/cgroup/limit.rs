@@ -279,6 +279,7 @@ fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(String, String, bo
         (HUGETLB, _) => return huge_page_files(v2, limits),
         _ => {}
     }
+
     files
         .into_iter()
         .map(|(file, value, needed)| (file.to_owned(), value, needed))

@@ -181,6 +181,7 @@ fn memory(files: &CounterFiles, mount: &Mounted, name: &str) -> Usage {
         "total_pgmajfault",
         "total_swap",
     ];
+
     let dir = mount.path.join(name);
     let (total, names) = if mount.v2 {
         ("memory.current", V2)
@@ -190,6 +191,7 @@ fn memory(files: &CounterFiles, mount: &Mounted, name: &str) -> Usage {
     let [inactive, anonymous, caches, page_faults, major_page_faults, swap] =
         files.fields(&dir.join("memory.stat"), names);
     let total = files.number(&dir.join(total));
+
     Usage {
         memory: total.map(|total| total.saturating_sub(inactive.unwrap_or(0))),
         memory_with_caches: total,

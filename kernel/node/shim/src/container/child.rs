@@ -140,6 +140,7 @@ fn enter_container(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
     let spec = plan.spec;
     let cgroup_entry = plan.cgroup.open_entry();
     let cgroup_entry = cgroup_entry.doing(|| "cannot open the cgroup".to_owned())?;
+
     if let Some(namespaces) = &plan.join {
         namespaces.enter()?;
     } else if let Rootfs::Overlay { lower, upper, work } = &spec.rootfs {
@@ -160,8 +161,10 @@ fn enter_container(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
     } else {
         rootfs::cover(&spec.mounts)?;
     }
+
     // The process enters its cgroup only now, so that a low CPU limit does not slow down its setup.
     cgroup_entry.enter().doing(|| "cannot enter the cgroup".to_owned())?;
+
     if let Some(users) = plan.users {
         users.enter()?;
         if plan.join.is_none() {
@@ -173,6 +176,7 @@ fn enter_container(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
         // Optional: the kernel may not support it.
         let _ = sys::unshare(libc::CLONE_NEWCGROUP);
     }
+
     Ok(())
 }
 
@@ -249,6 +253,7 @@ fn exec(plan: &ChildPlan<'_>) -> SetupError {
     if name.contains('/') {
         return refused(sys::execve(&plan.args[0], &plan.args, &plan.env));
     }
+
     let path = plan
         .spec
         .env
@@ -256,6 +261,7 @@ fn exec(plan: &ChildPlan<'_>) -> SetupError {
         .rev()
         .find_map(|variable| variable.strip_prefix("PATH="))
         .unwrap_or(PATH);
+
     let mut denied = None;
     for dir in path.split(':') {
         let dir = if dir.is_empty() { "." } else { dir };
@@ -268,6 +274,7 @@ fn exec(plan: &ChildPlan<'_>) -> SetupError {
             error => return refused(error),
         }
     }
+
     match denied {
         Some(error) => refused(error),
         None => SetupError(format!("exec \"{name}\": no such program in PATH ({path})")),

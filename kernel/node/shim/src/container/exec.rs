@@ -168,6 +168,7 @@ pub(super) fn fork(
     let capabilities = privileges::capability_mask(&spec.capabilities)?;
     let (report_in, report) = output()?;
     set_nonblocking(&report_in).doing(|| "cannot set up a pipe".to_owned())?;
+
     let joined = ContainerNamespaces::open(container.state.pid).doing(|| "cannot open its namespaces".to_owned())?;
     let plan = ChildPlan {
         node_mounts: None,
@@ -189,6 +190,7 @@ pub(super) fn fork(
         terminal,
         report,
     };
+
     let processes = namespace(&container.state.pid.to_string(), "pid");
     let processes = processes.doing(|| "cannot open a pid namespace".to_owned())?;
     Ok((clone_into(&plan, 0, &processes)?, report_in))

@@ -186,11 +186,13 @@ impl Container {
     fn open_copies(&mut self, peer: u32, request: &AttachSession) -> io::Result<OpenedStreams> {
         let mut streams = OpenedStreams::new(&self.stdio, request.stdin)?;
         streams.opened.keeps_stdin = !self.spec.stdin_once;
+
         if let Some(log) = self.spec.log.as_ref().filter(|_| request.replay) {
             let file = std::fs::File::open(&log.path)?;
             streams.opened.logged = file.metadata()?.len();
             streams.add(Descriptor::Log, file.into());
         }
+
         let mut outputs = [None, None];
         for (at, stream) in self.streams.iter().enumerate() {
             let Some(stream) = stream else { continue };
@@ -204,6 +206,7 @@ impl Container {
             };
             outputs[at] = Some(OutputCopy { pipe, pending });
         }
+
         self.attached.insert(
             peer,
             Attachment {

@@ -247,6 +247,7 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
     if spec.args.first().is_none_or(String::is_empty) {
         return refuse("no command specified in the pod or the image".to_owned());
     }
+
     if let Rootfs::Overlay { lower, .. } = &spec.rootfs {
         if !pod.namespaces {
             return refuse("containers need root: without root only Wasm workloads can run".to_owned());
@@ -262,6 +263,7 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
     } else if !spec.mounts.is_empty() && !pod.namespaces {
         return refuse("mounts need root".to_owned());
     }
+
     if mounts_on_node(spec) && !spec.privileged {
         return refuse("only a privileged container can have Bidirectional mounts".to_owned());
     }
@@ -270,6 +272,7 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
     } else if spec.unmasked {
         return refuse("procMount: Unmasked needs hostUsers: false".to_owned());
     }
+
     let relative = spec.mounts.iter().find(|mount| !mount.target.starts_with('/'));
     match relative {
         Some(mount) => refuse(format!("mount target \"{}\": expected an absolute path", mount.target)),
@@ -283,6 +286,7 @@ fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<Str
             .limit_pids(pod, most)
             .doing(|| "cannot enforce --pod-max-pids".to_owned())?;
     }
+
     let is_limited = |device: &&Device| device.readonly && !spec.privileged;
     let readonly: Vec<&Device> = spec.devices.iter().filter(is_limited).collect();
     let (mut cgroup, mut warnings) = match context.cgroup() {
@@ -299,6 +303,7 @@ fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<Str
             ));
         }
     };
+
     if let Err(error) = cgroup.deny_writes(&readonly) {
         cgroup.remove();
         return Err(SetupError(format!(
@@ -306,11 +311,13 @@ fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<Str
             reason(&error)
         )));
     }
+
     if let Some(users) = context.users.as_ref().filter(|_| spec.privileged)
         && let Err(error) = cgroup.delegate(users.first_id())
     {
         warnings.push(format!("the container cannot create cgroups: {}", reason(&error)));
     }
+
     Ok((cgroup, warnings))
 }
 

@@ -80,9 +80,11 @@ impl Profile {
             if let Some(index) = indices.range(ARGUMENTS..).next() {
                 return Err(ProfileError::Unsupported("the argument index", index.to_string()));
             }
+
             if !calls.apply_to(capabilities)? {
                 continue;
             }
+
             // As in runc, the comparisons are alternatives if two are about the same argument.
             let alternatives = if indices.len() < args.len() {
                 args.chunks(1).collect()
@@ -97,6 +99,7 @@ impl Profile {
                 }
             }
         }
+
         // The order in which the kernel prefers the results of several filters.
         rules.sort_by_key(|(_, rule)| (rule.action & libc::SECCOMP_RET_ACTION_FULL).cast_signed());
         Ok(rules)

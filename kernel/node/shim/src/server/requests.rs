@@ -40,6 +40,7 @@ impl Server {
             }
             Request::Shutdown => return self.shut_down(Some((peer, id))),
         };
+
         self.reply(peer, id, result);
     }
 
@@ -65,6 +66,7 @@ impl Server {
         if self.closing.is_some() || self.stopping.is_some() {
             return Err(ShimError::new(ErrorKind::Conflict, "this pod is being shut down"));
         }
+
         let join = target.map(|target| self.containers[&self.find(target)?].as_target(spec));
         let join = join.transpose()?;
         if let Ok(before) = self.find(name) {
@@ -76,6 +78,7 @@ impl Server {
             }
             self.forget(before);
         }
+
         let number = self.number();
         match container::start(&mut self.context, spec, join) {
             Ok(mut container) => {

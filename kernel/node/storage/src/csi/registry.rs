@@ -43,12 +43,14 @@ impl Csi {
                 tracing::warn!(%error, "CSI drivers may not start: check --kubelet-dir");
             }
         }
+
         let mut known: HashMap<PathBuf, (Version, AbortHandle)> = HashMap::new();
         let mut tasks = JoinSet::new();
         let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
         #[allow(unsafe_code)] // tokio cannot check who owns a descriptor.
         // SAFETY: an `OwnedFd` neither closes nor replaces its descriptor before it is dropped.
         let events = events.and_then(|events| unsafe { AsyncFd::register(events) }.ok());
+
         loop {
             let watched = events.as_ref().filter(|events| watch(events, &dir).is_ok());
             let found = sockets(&dir);
@@ -59,16 +61,19 @@ impl Csi {
                 }
                 stays
             });
+
             self.drivers.send_if_modified(|drivers| {
                 let before = drivers.len();
                 drivers.retain(|driver| known.contains_key(&driver.registration));
                 drivers.len() != before
             });
+
             for (path, version) in found {
                 let entry = known.entry(path.clone());
                 entry.or_insert_with(|| (version, tasks.spawn(supervised(self.clone().keep_registering(path)))));
             }
             while tasks.try_join_next().is_some() {}
+
             match watched {
                 Some(events) => next_event(events).await,
                 None => tokio::time::sleep(POLL_INTERVAL).await,
@@ -108,6 +113,7 @@ impl Csi {
         if plugin.kind != "CSIPlugin" {
             return Ok(());
         }
+
         let endpoint = plugin.endpoint.trim_start_matches("unix://");
         let mut driver = Driver {
             name: shortened(&plugin.name),
@@ -120,6 +126,7 @@ impl Csi {
             .to_owned(),
             ..Driver::default()
         };
+
         let result = self.admit(&mut driver, &plugin.supported_versions).await;
         match &result {
             Ok(()) => self.drivers.send_modify(|drivers| drivers.push(Arc::new(driver))),
@@ -127,6 +134,7 @@ impl Csi {
             Err(CsiError::Api(_)) => return result,
             Err(_) => {}
         }
+
         let status = RegistrationStatus {
             plugin_registered: result.is_ok(),
             error: result.as_ref().err().map(CsiError::to_string).unwrap_or_default(),

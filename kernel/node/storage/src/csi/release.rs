@@ -86,10 +86,12 @@ impl Csi {
                 self.set_effect(record, Step::Stage, Effect::Done).await;
             }
         }
+
         let effect = self.effect(record, step);
         if effect == Effect::Absent {
             return Ok(());
         }
+
         let driver = self.driver(record.driver()).await?;
         let request = RemoveRequest {
             volume_id: record.handle().to_owned(),
@@ -105,6 +107,7 @@ impl Csi {
                 Step::Publish => node.node_unpublish_volume(request).await,
             }
         });
+
         if let Err(error) = self.watched(record, call).await {
             let has_nothing = error.code() == Some(Code::NotFound) || (effect == Effect::Inherited && error.is_final());
             if !has_nothing {
@@ -112,6 +115,7 @@ impl Csi {
             }
             tracing::info!(volume = record.name, %error, "a driver has nothing to unmount");
         }
+
         if at_path(path, is_mount_point).await? {
             return Err(driver.fault(format!("has left {} mounted", path.display())));
         }

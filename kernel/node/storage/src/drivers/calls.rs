@@ -152,6 +152,7 @@ impl Driver {
             volume: self.volume.clone(),
             node: self.facts()?,
         };
+
         let token = request.token.clone();
         let slot = &self.slot;
         let ask = move |plugin: &Plugin, loaded: &Loaded| {
@@ -166,6 +167,7 @@ impl Driver {
                 }
             }
         };
+
         let answer = self.plugins.call(&token, <Result<T, StorageError>>::text, ask);
         let missing = || {
             PluginFailure(format!(

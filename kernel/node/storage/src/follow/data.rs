@@ -198,6 +198,7 @@ impl Storage {
         let meta = &object.metadata;
         let source = meta.annotations.get(storage::SOURCE).cloned();
         let data = name.clone();
+
         Ok(
             match self.blocking(move |storage| Ok(storage.store.layout(&data)?)).await? {
                 Some(layout) if Some(layout.bytes) >= wanted => layout.bytes,

@@ -41,8 +41,10 @@ impl Filter {
         let Ok(Ok(turn)) = turn else {
             return Err(Failed::Busy(self.limits.turns));
         };
+
         let idle_timer = IdleTimer::begin();
         let (store, handles, answered) = self.prepare(&asked, request, onward, &idle_timer)?;
+
         let filter = self.clone();
         let watched = idle_timer.clone();
         let task = self.runtime.spawn(async move {
@@ -53,6 +55,7 @@ impl Filter {
                 () = watched.until_idle_for(still) => Some(ExitStatus::Late(still)),
             }
         });
+
         let mut abandoned = AbortOnDrop(Some(task.abort_handle()));
         let answer = match answered.await {
             Ok(Ok(response)) => Ok(response.map(|body| outward(body, &idle_timer))),
@@ -79,9 +82,11 @@ impl Filter {
         } else {
             (Scheme::Http, http::uri::Scheme::HTTP)
         };
+
         let mut parts = request.uri().clone().into_parts();
         (parts.scheme, parts.authority) = (Some(name), Some(authority.clone()));
         *request.uri_mut() = http::Uri::from_parts(parts).map_err(|error| failed(&error))?;
+
         let pass = UpstreamSender {
             authority,
             https: asked.https,
@@ -89,12 +94,14 @@ impl Filter {
             left: self.limits.onward,
             idle_timer: idle_timer.clone(),
         };
+
         let limit = self.limits.computing;
         let watched = idle_timer.clone();
         let store = self.settings.store_with(&self.engine, Egress::Upstream(pass), move || {
             watched.idle_time() >= limit
         });
         let mut store = store.map_err(|error| failed(&error))?;
+
         let (sender, answered) = oneshot::channel();
         let incoming = request.map(|body| inward(body, idle_timer));
         let request = store.data_mut().http().new_incoming_request(scheme, incoming);

@@ -97,12 +97,14 @@ async fn serve_http1(
         }
         Ok::<_, Infallible>(response.map(|body| LateError::new(body).boxed_unsync()))
     });
+
     let mut http = http1(IDLE_TIMEOUT);
     http.max_buf_size(MAX_HEADER_BYTES as usize).half_close(true);
     let ended = {
         let connection = pin!(http.serve_connection(TokioIo::new(&mut stream), service));
         drain_after(connection, |one| one.graceful_shutdown(), closing, pending()).await
     };
+
     // In HTTP/1.0 an orderly close is the end of a body, so only a reset tells of a failure.
     if ended.as_ref().is_err_and(hyper::Error::is_user) && has_no_chunks.load(Ordering::Relaxed) {
         let _ = rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO));

@@ -160,6 +160,7 @@ async fn exchange(
         let consumed: std::pin::Pin<Box<dyn Future<Output = _> + Send>> = Box::pin(consumed);
         http.table.push(request).map(|request| (request, consumed))
     })?;
+
     let response = match service.wasi_http_handler().call_handle(store, request).await? {
         Ok(response) => store.with(|mut store| {
             let response = store.data_mut().http().table.delete(response)?;
@@ -167,6 +168,7 @@ async fn exchange(
         })?,
         Err(code) => reported(&code),
     };
+
     // The body may be a stream of the host, such as a file, which flows only while the store runs.
     let (in_use, dropped) = oneshot::channel::<()>();
     let holding = move |error| {
@@ -174,6 +176,7 @@ async fn exchange(
         error
     };
     let _ = responder.send(response.map(|body| body.map_err(holding).boxed_unsync()));
+
     let _ = dropped.await;
     poll_fn(|context| store.poll_no_interesting_tasks(context)).await;
     Ok(())

@@ -26,11 +26,13 @@ pub(super) async fn until_unused(
     let Some(dormant) = dormant else {
         return pending().await;
     };
+
     let idle = Duration::from_millis(dormant.idle_ms);
     let without_connections = close.receiver_count();
     let mut responses = 0;
     let mut since = Instant::now();
     let mut timeout = idle.min(UNUSED_TIMEOUT);
+
     loop {
         sleep(CHECK_INTERVAL.min(idle)).await;
         let is_due = since.elapsed() >= timeout;
@@ -38,6 +40,7 @@ pub(super) async fn until_unused(
             // The server stays awake while the disk is stalled: a process cannot end during a write.
             counts.update(&server.counters).await;
         }
+
         if responses != server.counters.responses() {
             (responses, since, timeout) = (server.counters.responses(), Instant::now(), idle);
         } else if is_due && !server.turns.is_any_taken() {

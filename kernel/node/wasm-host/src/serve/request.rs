@@ -74,6 +74,7 @@ impl Server {
     pub fn new(programs: Vec<Program>, spec: &WorkloadSpec, threads: Threads) -> Result<Arc<Self>, WorkloadError> {
         let settings = spec.settings()?;
         let sources = spec.sources();
+
         let mut subscribers = 0;
         for (route, ((program, settings), source)) in programs.iter().zip(&settings).zip(&sources).enumerate() {
             if spec.routes.get(route).is_some_and(|route| route.subscription.is_some()) {
@@ -88,6 +89,7 @@ impl Server {
             // Fail now, not with the first request, if a mount cannot be opened.
             settings.filesystem().map_err(|error| source.named_in(error))?;
         }
+
         let router = (!spec.routes.is_empty())
             .then(|| Router::new(&spec.routes))
             .transpose()?;
@@ -185,6 +187,7 @@ impl Server {
         let Some(route) = route else {
             return plain(StatusCode::NOT_FOUND, "the application has no such route");
         };
+
         let Some(turn) = self.turns.take(caller).await else {
             return plain(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -192,12 +195,14 @@ impl Server {
             );
         };
         self.activity.notify_one();
+
         let (responder, mut response) = oneshot::channel();
         let mut work: Work<Handled> = Box::pin(self.clone().handle(route, request, responder, turn));
         if caller != Caller::Probe {
             let moved = self.threads.clone().moved_if_long(work);
             work = Box::pin(async move { moved.await.flatten() });
         }
+
         // The instance begins in the caller's task. Most end there too, and their response leaves in one write.
         tokio::select! {
             biased;
@@ -219,6 +224,7 @@ impl Server {
     ) -> Handled {
         let method = request.method().clone();
         let uri = request.uri().clone();
+
         let mut handling = pin!(self.handlers.handle(route, request, responder));
         let caught = poll_fn(|context| {
             let polled = catch_unwind(AssertUnwindSafe(|| handling.as_mut().poll(context)));
@@ -231,6 +237,7 @@ impl Server {
             }
             None => caught.await,
         };
+
         if let Some(Err(failure)) = &handled {
             eprintln!("{method} {}: {failure}", uri.path());
         }

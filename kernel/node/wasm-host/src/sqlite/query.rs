@@ -79,9 +79,11 @@ pub(super) fn run(connection: &Connection, sql: &str, parameters: Vec<Value>) ->
         Value::Blob(bytes) => types::Value::Blob(bytes),
         Value::Null => types::Value::Null,
     });
+
     let mut found = statement.query(params_from_iter(parameters))?;
     let mut rows = Vec::new();
     let mut bytes = 0;
+
     while let Some(row) = found.next()? {
         let mut values = Vec::with_capacity(columns.len());
         for column in 0..columns.len() {
@@ -102,5 +104,6 @@ pub(super) fn run(connection: &Connection, sql: &str, parameters: Vec<Value>) ->
         }
         rows.push(Row { values });
     }
+
     Ok(QueryResult { columns, rows })
 }

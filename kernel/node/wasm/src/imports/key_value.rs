@@ -143,10 +143,13 @@ fn link_second_draft(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
         let page = bucket.keys(cursor).await;
         page.map(|(keys, next)| KeyResponse { keys, cursor: next.map(|next| next.to_string()) })
     });
+
     let batch = &mut linker.instance("wasi:keyvalue/batch@0.2.0-draft2")?;
     define!(blocking WasiError, batch, "get-many", |bucket, keys: Vec<String>| bucket.get_many(keys));
+
     let atomics = &mut linker.instance("wasi:keyvalue/atomics@0.2.0-draft2")?;
     define!(blocking WasiError, atomics, "increment", |bucket, key: String, delta: i64| bucket.increment(key, delta));
+
     define_resource::<Cas>(atomics, "cas")?;
     atomics.func_wrap_async(
         "[static]cas.new",
@@ -160,6 +163,7 @@ fn link_second_draft(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     atomics.func_wrap("[method]cas.current", |mut store, (cas,): (Resource<Cas>,)| {
         Ok((Ok::<_, WasiError>(store.data_mut().table().get(&cas)?.current.clone()),))
     })?;
+
     atomics.func_wrap_async("swap", |mut store, (cas, value): (Resource<Cas>, Vec<u8>)| {
         Box::new(async move {
             let Cas { bucket, key, current } = store.data_mut().table().delete(cas)?;

@@ -53,6 +53,7 @@ pub(super) fn restrict_0_2(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
                 let Some(asked) = for_wasmtime(&name).await else {
                     return Ok((Err(ErrorCode::NameUnresolvable),));
                 };
+
                 let host = store.data_mut();
                 let stream = host.sockets().resolve_addresses(network, asked);
                 if let (Some(_), Ok(stream)) = (access, &stream) {
@@ -62,6 +63,7 @@ pub(super) fn restrict_0_2(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
             })
         },
     )?;
+
     interface.func_wrap(
         "[method]resolve-address-stream.resolve-next-address",
         |mut store, (stream,): (Resource<ResolveAddressStream>,)| {

@@ -37,6 +37,7 @@ fn link_first(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     interface.func_wrap_async("open", |mut store, (name,): (String,)| {
         Box::new(async move { Ok((open(store.data_mut(), name).await.map(|handle| handle.rep()),)) })
     })?;
+
     interface.func_wrap_async(
         "execute",
         |mut store, (number, sql, values): (u32, String, Vec<Value>)| {
@@ -53,6 +54,7 @@ fn link_first(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
             })
         },
     )?;
+
     interface.func_wrap("close", |mut store, (number,): (u32,)| {
         let table = store.data_mut().table();
         let handle = Resource::<Connection>::new_own(number);
@@ -71,6 +73,7 @@ fn link_third(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     define_method!(concurrent interface, method("changes-async"), |own: Connection| own.changes().await);
     define_method!(blocking interface, method("last-insert-rowid"), |own: Connection| own.last_rowid().await);
     define_method!(concurrent interface, method("last-insert-rowid-async"), |own: Connection| own.last_rowid().await);
+
     interface.func_wrap_concurrent("[static]connection.open-async", |store, (name,): (String,)| {
         Box::pin(async move {
             let settings = store.with(|mut store| store.data_mut().settings.clone());
@@ -78,6 +81,7 @@ fn link_third(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
             Ok((store.with(|mut store| add(store.data_mut(), opened)),))
         })
     })?;
+
     // All rows are read first, so that a slow reader holds no lock.
     interface.func_wrap_concurrent(
         &method("execute-async"),

@@ -305,6 +305,7 @@ impl SchedulingLoop {
             }
             (Step::Wait(_) | Step::Report, _) => {}
         }
+
         None
     }
 

@@ -121,6 +121,7 @@ async fn pull_secrets(node: &Node, desired: &Desired) -> PullSecrets {
     if wanted.is_empty() {
         return PullSecrets::default();
     }
+
     let warn = |message: String| node.warn(&desired.uid, None, "FailedToRetrieveImagePullSecret", message);
     let sources = match node.pull_sources(&desired.namespace, &wanted).await {
         Ok(sources) => sources,
@@ -135,6 +136,7 @@ async fn pull_secrets(node: &Node, desired: &Desired) -> PullSecrets {
             };
         }
     };
+
     let missing = wanted
         .secrets
         .iter()
@@ -145,6 +147,7 @@ async fn pull_secrets(node: &Node, desired: &Desired) -> PullSecrets {
             "the pull secrets {missing} do not exist in this namespace, so a pull may be refused"
         ));
     }
+
     let configs = sources.secrets.values().filter_map(|secret| {
         let data = secret.data.as_ref()?;
         let config = data.get(".dockerconfigjson").or_else(|| data.get(".dockercfg"))?;

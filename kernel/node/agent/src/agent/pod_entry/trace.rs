@@ -19,9 +19,11 @@ impl PodTrace {
         if !tracer.is_on() {
             return;
         }
+
         if !self.is_stopping && actual.stop.is_some() {
             (self.is_stopping, self.root) = (true, None);
         }
+
         for step @ (name, container) in actions.iter().filter_map(begun_by) {
             let root = self.root.get_or_insert_with(|| {
                 let mut root = tracer.span(if self.is_stopping {
@@ -34,6 +36,7 @@ impl PodTrace {
                 root.set("k8s.namespace.name", &desired.namespace);
                 root
             });
+
             let mut span = root.child(name);
             if let Some(index) = container {
                 span.set("k8s.container.name", &desired.containers[index].name);
@@ -41,6 +44,7 @@ impl PodTrace {
             self.open.retain(|(other, _)| *other != step);
             self.open.push((step, span));
         }
+
         if self.open.is_empty() {
             self.root = None;
         }

@@ -61,6 +61,7 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             );
         }
     };
+
     node.report(&desired.uid, report);
 }
 

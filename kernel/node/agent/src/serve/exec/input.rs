@@ -47,11 +47,13 @@ impl Process {
         let Some(stdin) = stdin else {
             return self.read(requests, None, &unacknowledged).await;
         };
+
         // This fails for a terminal, and beyond the user's limit of pipe memory.
         let _ = rustix::pipe::fcntl_setpipe_size(&stdin, PIPE_SIZE);
         // A terminal is written like a pipe.
         let stdin = pipe::Sender::from_owned_fd_unchecked(stdin);
         let stdin = stdin.map_err(|error| ApiError::internal(format!("cannot write to stdin: {error}")))?;
+
         let (queue, queued) = mpsc::unbounded_channel();
         let write = async {
             // If the process has closed its input, the client gets no more acknowledgements and stops sending.
@@ -60,6 +62,7 @@ impl Process {
                 pending::<()>().await;
             }
         };
+
         tokio::select! {
             // The loss of the client also closes the queue. `read` comes first, so that the loss is not taken for the
             // input's end.
@@ -119,6 +122,7 @@ impl Process {
     ) -> io::Result<()> {
         let mut written = 0;
         let mut line_is_open = false;
+
         while let Some(data) = queued.recv().await {
             write_all(&stdin, &data).await?;
             line_is_open = !matches!(data.last(), Some(b'\n' | b'\r'));
@@ -130,6 +134,7 @@ impl Process {
                     .await;
             }
         }
+
         match &self.terminal {
             _ if self.keeps_stdin => {}
             // The input of a terminal ends with Ctrl-D at the start of a line. Within a line, it only ends the line.

@@ -78,6 +78,7 @@ async fn copy(
     // A terminal is read like a pipe.
     let stream = pipe::Receiver::from_owned_fd_unchecked(stream)?;
     let mut overdue = pin!(overdue);
+
     loop {
         tokio::select! {
             ready = stream.readable() => match ready.and_then(|()| stream.try_io(|| read(&stream))) {
@@ -89,6 +90,7 @@ async fn copy(
             () = &mut overdue => break,
         }
     }
+
     let mut sent = 0;
     while sent < MAX_FINAL_OUTPUT
         && let Ok(Some(data)) = read(&stream)

@@ -71,6 +71,7 @@ impl UpstreamAnswer {
         let alias = |record: &Record| matches!(record.data, RData::CNAME(_));
         let mut rest: Vec<Record> = message.answers;
         rest.retain(|record| record.dns_class == DNSClass::IN);
+
         for _ in 0..MAX_ALIASES {
             let at = rest.iter().position(|record| alias(record) && record.name == name);
             let Some(at) = at.filter(|_| question.kind != RecordType::CNAME) else {
@@ -82,11 +83,13 @@ impl UpstreamAnswer {
             }
             answers.push(record);
         }
+
         rest.retain(|record| {
             let wanted = question.kind == RecordType::ANY || record.record_type() == question.kind;
             record.name == name && wanted
         });
         answers.append(&mut rest);
+
         let mut authorities = message.authorities;
         authorities.retain(|record| matches!(record.data, RData::SOA(_)) && record.name.zone_of(&name));
         authorities.truncate(1);

@@ -16,6 +16,7 @@ impl Zone {
             Some(label) if label.eq_ignore_ascii_case(b"ip6") => V6,
             _ => return None,
         };
+
         // There are no names below that of a complete address.
         let given = name.iter().len() - 2;
         let beyond = given > labels;
@@ -23,12 +24,14 @@ impl Zone {
         let network = of_address.parse_arpa_name().ok()?;
         let whole = network.prefix_len() == network.max_prefix_len();
         let names = if whole { self.names_of(network.addr()) } else { None };
+
         let range = self.settings.ranges.iter().find(|range| range.contains(&network));
         let zone = match range {
             Some(range) => tail(&of_address, range_labels(range) + 2)?,
             None if names.is_some() => of_address,
             None => return None,
         };
+
         let found = match names {
             _ if beyond => LookupResult::NoName,
             Some(names) if matches!(kind, RecordType::PTR | RecordType::ANY) => {

@@ -189,6 +189,7 @@ impl Zone {
                 }
             }
         }
+
         let mut answers = Vec::new();
         let mut additionals = Vec::new();
         // All have the same priority and weight. The weights add up to about 100.
@@ -205,6 +206,7 @@ impl Zone {
             });
             answers.extend(records);
         }
+
         if answers.is_empty() {
             LookupResult::NoData
         } else {

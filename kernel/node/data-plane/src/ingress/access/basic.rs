@@ -71,6 +71,7 @@ impl Logins {
                 "the Secret with the users of this path is missing, or has none in its key auth",
             ));
         };
+
         let (name, password) = credentials(headers).ok_or_else(|| challenge(&auth.realm))?;
         // The answer for an unknown user takes as long as that for a wrong password.
         let text = users.get(&name).unwrap_or(any);
@@ -83,6 +84,7 @@ impl Logins {
                 ));
             }
         };
+
         let code = hmac::sign(
             &self.key,
             &[&text.len().to_be_bytes()[..], text.as_bytes(), &password].concat(),

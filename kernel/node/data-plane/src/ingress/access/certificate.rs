@@ -39,6 +39,7 @@ impl CertificateCheck {
             .is_some_and(|made| made.authorities == std::slice::from_ref(&self.rule.authority));
         let certificate = client.certificate.as_ref().filter(|_| is_ours);
         let is_verified = certificate.is_some_and(|certificate| certificate.is_verified);
+
         if self.rule.required && !is_verified {
             return Some(match (&self.rule.error_page, certificate) {
                 (Some(url), _) => redirect(StatusCode::FOUND, HeaderValue::try_from(url).ok()),
@@ -49,6 +50,7 @@ impl CertificateCheck {
                 (None, None) => bad_request("this path needs a client certificate"),
             });
         }
+
         let parsed = certificate.and_then(|certificate| x509_parser::parse_x509_certificate(&certificate.der).ok());
         let (subject, issuer) = parsed
             .map(|(_, parsed)| (distinguished(parsed.subject()), distinguished(parsed.issuer())))
@@ -61,6 +63,7 @@ impl CertificateCheck {
                 "the client certificate's subject may not use this path",
             ));
         }
+
         let verdict = certificate.map_or("NONE", |_| if is_verified { "SUCCESS" } else { "FAILED" });
         for (name, value) in [
             ("ssl-client-verify", Some(verdict.to_owned())),
@@ -76,6 +79,7 @@ impl CertificateCheck {
                 headers.insert(name, value);
             }
         }
+
         None
     }
 }

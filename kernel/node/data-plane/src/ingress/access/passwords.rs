@@ -55,6 +55,7 @@ impl PasswordHash {
                 expected: expected.to_vec(),
             })
         };
+
         if let Some(password) = text.strip_prefix("{PLAIN}") {
             return new(Scheme::Plain, &[], password.as_bytes());
         }
@@ -63,6 +64,7 @@ impl PasswordHash {
             let (expected, salt) = bytes.split_at_checked(SHA1_OUTPUT_LEN)?;
             return new(Scheme::Sha1, salt, expected);
         }
+
         let sha = |id: &str, rounds: &str| {
             let rounds = rounds
                 .strip_prefix("rounds=")?
@@ -76,6 +78,7 @@ impl PasswordHash {
                 Scheme::Sha512(params)
             })
         };
+
         let (scheme, salt, expected) = match Vec::from_iter(text.splitn(6, '$'))[..] {
             ["", "2a" | "2b" | "2y", cost, rest] => {
                 let cost = cost.parse().ok().filter(|cost| (4..=MAX_BCRYPT_COST).contains(cost))?;

@@ -41,9 +41,11 @@ fn receive(input: &[u8], size: usize, method: &Method) -> Option<Received> {
             break head;
         }
     };
+
     let headers = head.response.headers().clone();
     let lengths = headers.get_all(header::CONTENT_LENGTH).iter().count();
     assert!(lengths == 0 || !headers.contains_key(header::TRANSFER_ENCODING));
+
     let (mut body, mut trailers) = (Vec::<u8>::new(), None);
     while head.decoder.length() != Some(0) {
         if let Some(frame) = head.decoder.take_frame(&mut buffer).ok()? {
@@ -58,6 +60,7 @@ fn receive(input: &[u8], size: usize, method: &Method) -> Option<Received> {
             }
         }
     }
+
     Some(Received {
         status: head.response.status(),
         headers,

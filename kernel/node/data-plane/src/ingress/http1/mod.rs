@@ -90,6 +90,7 @@ impl Connection {
         if request::has_unusual_chunks(request) {
             self.is_reusable = Box::pin(request::settle_chunks(request)).await;
         }
+
         self.output.clear();
         let length = request::write_head(request, lines, backend, &mut self.output);
         let Head {
@@ -107,6 +108,7 @@ impl Connection {
         } else {
             Box::pin(self.upload(request, length)).await?
         };
+
         self.is_reusable &= is_reusable;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             response
@@ -123,6 +125,7 @@ impl Connection {
                 idle,
             });
         }
+
         Ok(response)
     }
 

@@ -152,6 +152,7 @@ impl<W: AsyncWrite + Unpin> Upload<W> {
     ) -> Result<(), UploadError> {
         let wrong_length = || UploadError::Body("the request's body does not have its declared length".into());
         let mut last_chunk = b"0\r\n".to_vec();
+
         while !body.is_end_stream() {
             let ready = poll_immediate(body.frame()).await;
             if ready.is_none() || self.output.len() >= WRITE_SIZE {
@@ -164,6 +165,7 @@ impl<W: AsyncWrite + Unpin> Upload<W> {
             let Some(frame) = frame.transpose().map_err(UploadError::Body)? else {
                 break;
             };
+
             match (frame.data_ref().filter(|data| !data.is_empty()), &mut left) {
                 (Some(data), Some(left)) => {
                     *left = left.checked_sub(data.len() as u64).ok_or_else(wrong_length)?;
@@ -183,6 +185,7 @@ impl<W: AsyncWrite + Unpin> Upload<W> {
                 }
             }
         }
+
         match left {
             None => append(&mut self.output, [&last_chunk, b"\r\n"]),
             Some(0) => {}

@@ -35,19 +35,23 @@ pub fn take_head(input: &mut BytesMut, method: &Method) -> Result<Option<Head>> 
             (Err(Error::TooManyHeaders), _) => return Err("it has too many headers"),
             _ => return Err("it is not HTTP/1.1"),
         };
+
         if status.is_informational() && status != StatusCode::SWITCHING_PROTOCOLS {
             continue;
         }
+
         let mut headers = header_map(&lines, parsed.headers)?;
         let (mut decoder, is_clear) = framing(&mut headers)?;
         if method == Method::HEAD || matches!(status.as_u16(), 101 | 204 | 304) {
             decoder = Decoder::Length(0);
         }
+
         let is_reusable = is_clear
             && decoder != Decoder::UntilClose
             && parsed.version == Some(1)
             && method != Method::CONNECT
             && !has_token(&headers, header::CONNECTION, b"close");
+
         let mut response = Response::new(Body::empty());
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
         return Ok(Some(Head {
@@ -56,6 +60,7 @@ pub fn take_head(input: &mut BytesMut, method: &Method) -> Result<Option<Head>> 
             is_reusable,
         }));
     }
+
     Ok(None)
 }
 

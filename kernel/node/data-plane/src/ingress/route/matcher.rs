@@ -42,6 +42,7 @@ impl Matcher {
             }
             Pattern::Regex(regex)
         };
+
         let pattern = |value: &TextMatch| match value {
             TextMatch::Exact(text) => Pattern::Exact(text.clone()),
             TextMatch::Regex(text) => regex(text),
@@ -52,6 +53,7 @@ impl Matcher {
             Condition::Query(one) => (Field::Query(one.name.clone()), pattern(&one.value)),
             Condition::Cookie(one) => (Field::Cookie(one.name.clone()), pattern(&one.value)),
         };
+
         let mut start = Vec::new();
         let path = match &route.path {
             Path::Exact(path) => Pattern::Exact(path.clone()),
@@ -66,6 +68,7 @@ impl Matcher {
         if let Pattern::Exact(text) | Pattern::Prefix(text) = &path {
             start.extend(text.bytes());
         }
+
         Matcher {
             path,
             start: start.to_ascii_lowercase(),

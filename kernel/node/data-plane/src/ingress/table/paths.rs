@@ -65,6 +65,7 @@ impl PathIndex {
         if lower.iter().any(u8::is_ascii_uppercase) {
             lower.to_mut().make_ascii_lowercase();
         }
+
         let (mut rest, mut text) = (&self.routes[..], &lower[..]);
         let mut best: Option<&Arc<CompiledRoute>> = None;
         loop {
@@ -72,6 +73,7 @@ impl PathIndex {
             let Some(start) = rest.last().map(|route| route.matcher.start()) else {
                 return best;
             };
+
             // Each prefix of the text that sorts before `start` is a prefix of `start`, too.
             text = &text[..text
                 .iter()

@@ -35,11 +35,13 @@ pub(crate) fn dropping_chains() -> io::Result<Vec<DroppingChain>> {
                 |_| {},
                 |chain| chains.push(chain.to_vec()),
             )?;
+
             for chain in chains {
                 let hook = attribute(&chain, 4).and_then(|hook| number(hook, 1));
                 if hook != Some(Hook::Forward as u32) && hook != Some(Hook::Input as u32) {
                     continue;
                 }
+
                 let table = text(&chain, 1).to_owned();
                 let name = text(&chain, 3).to_owned();
                 let mut drops = number(&chain, 5) == Some(DROP);
@@ -50,6 +52,7 @@ pub(crate) fn dropping_chains() -> io::Result<Vec<DroppingChain>> {
                 socket.ask_of(NFTABLES | GET_RULE, F_DUMP, code, select, |rule| {
                     drops |= drops_all(rule)
                 })?;
+
                 let is_input = hook == Some(Hook::Input as u32);
                 found.extend(drops.then_some(DroppingChain {
                     family,
@@ -59,6 +62,7 @@ pub(crate) fn dropping_chains() -> io::Result<Vec<DroppingChain>> {
                 }));
             }
         }
+
         Ok(found)
     })
 }

@@ -69,6 +69,7 @@ impl SetKind {
     pub(super) fn write(&self, bytes: &mut Bytes, number: u32) {
         let kind = |fields: &[Field]| fields.iter().fold(0, |kind, field| kind << 6 | field.number());
         let length = |fields: &[Field]| fields.iter().map(|field| field.length()).sum();
+
         let mut flags = 0;
         if self.interval {
             flags |= INTERVAL;
@@ -79,6 +80,7 @@ impl SetKind {
         if self.dynamic.is_some() {
             flags |= TIMEOUT | DYNAMIC;
         }
+
         bytes.text(2, &self.name);
         bytes.u32(3, flags);
         bytes.u32(4, kind(self.key));
@@ -94,6 +96,7 @@ impl SetKind {
                 bytes.u32(7, 0);
             }
         }
+
         if let Some(most) = self.dynamic {
             bytes.nested(9, |bytes| bytes.u32(1, most));
         }

@@ -164,6 +164,7 @@ impl Socket {
     fn outcome(&mut self, batch: &Batch) -> Result<(), SendError> {
         let mut first_refusal = None::<Refusal>;
         let mut confirmed = false;
+
         for _ in 0..MAX_DATAGRAMS {
             match self.read() {
                 Ok(Some(datagram)) => {
@@ -184,6 +185,7 @@ impl Socket {
                 Err(error) => return Err(SendError::Io(error)),
             }
         }
+
         match first_refusal {
             Some(refusal) if refusal.code == libc::ERESTART => Err(SendError::Raced),
             Some(refusal) => Err(SendError::Refused(refusal)),

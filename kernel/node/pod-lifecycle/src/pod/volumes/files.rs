@@ -34,9 +34,11 @@ pub(super) fn files(
     if let Some(source) = &volume.downward_api {
         return downward(pod, facts, source.items.as_deref(), source.default_mode).map(Some);
     }
+
     let Some(projected) = &volume.projected else {
         return Ok(None);
     };
+
     let mut all = Files::new();
     for part in projected.sources.iter().flatten() {
         let mode = projected.default_mode;
@@ -62,6 +64,7 @@ pub(super) fn files(
             ));
         }
     }
+
     Ok(Some(all))
 }
 

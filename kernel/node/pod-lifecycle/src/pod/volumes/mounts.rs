@@ -39,6 +39,7 @@ pub fn mounts(
     for mount in container.volume_mounts.iter().flatten() {
         let unknown = || ConfigError::config(format!("volumeMount \"{}\" not found in the pod's volumes", mount.name));
         let place = places.get(&mount.name).ok_or_else(unknown)?;
+
         let expr = mount.sub_path_expr.as_ref().map(|text| expand(text, variables));
         let sub = expr.or_else(|| mount.sub_path.clone());
         let sub = sub.map(|sub| sub.trim_start_matches("./").to_owned());
@@ -51,6 +52,7 @@ pub fn mounts(
                 path.map_err(|error| ConfigError::config(format!("{failed}: {error}")))?
             }
         };
+
         if !mount.mount_path.starts_with('/') {
             let message = format!(
                 "volumeMount \"{}\": mountPath \"{}\" must be absolute",
@@ -58,6 +60,7 @@ pub fn mounts(
             );
             return Err(ConfigError::config(message));
         }
+
         if place.from_api {
             from_api.push(mounts.len());
         }
@@ -74,6 +77,7 @@ pub fn mounts(
             },
         });
     }
+
     for outer in from_api {
         let outer = &mounts[outer];
         let all = &mounts;
@@ -82,6 +86,7 @@ pub fn mounts(
             ConfigError::config(message)
         })?;
     }
+
     Ok(mounts)
 }
 
@@ -124,6 +129,7 @@ pub fn sub_path(place: &Path, sub: &str) -> io::Result<PathBuf> {
     use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, mkdirat, openat2};
     let sub = relative(sub).ok_or_else(|| io::Error::other("it must be a relative path without \"..\""))?;
     let flags = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
+
     let mut at = rustix::fs::openat(CWD, place, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     for part in sub.components() {
         let open = || {
@@ -151,9 +157,11 @@ pub fn sub_path(place: &Path, sub: &str) -> io::Result<PathBuf> {
             }
             found => found?,
         };
+
         if rustix::fs::FileType::from_raw_mode(rustix::fs::fstat(&at)?.st_mode).is_symlink() {
             return Err(io::Error::other("it contains a symbolic link"));
         }
     }
+
     Ok(place.join(sub))
 }
