@@ -102,6 +102,7 @@ fn group(object: &Object, spec: &Definition, report: &mut Report) {
             "must be spec.names.plural+\".\"+spec.group",
         );
     }
+
     if group.is_empty() {
         report.required("spec.group", "");
     } else if !is_name(group) || !group.contains('.') {
@@ -123,6 +124,7 @@ fn group(object: &Object, spec: &Definition, report: &mut Report) {
             "this kind is built in: leave out its definition",
         );
     }
+
     let is_within = |domain: &str| group == domain || group.ends_with(&format!(".{domain}"));
     if is_within("k8s.io") || is_within("kubernetes.io") {
         let field = format!("metadata.annotations[{APPROVAL}]");
@@ -136,6 +138,7 @@ fn group(object: &Object, spec: &Definition, report: &mut Report) {
             }
         }
     }
+
     if spec.scope.is_empty() {
         report.required("spec.scope", "");
     } else {

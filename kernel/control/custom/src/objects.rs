@@ -106,6 +106,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
             format!("{key} has no definition for {}", next.api_version),
         )
     })?;
+
     let api_version = custom.api_version();
     let kind = &custom.definition().names.kind;
     if (&next.api_version, &next.kind) != (&api_version, kind) {
@@ -116,10 +117,12 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         return Err(ApiError::bad_request(message));
     }
     check_depth(&next.to_json())?;
+
     if stored.is_none() && custom.has_status() {
         next.fields.remove("status");
     }
     custom.schema().complete(next)?;
+
     let mut report = custom.schema().validate(next, stored)?;
     check_scale(&custom, next, stored, &mut report);
     let metadata = match stored {
@@ -129,6 +132,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     report
         .causes
         .extend(metadata.err().into_iter().flat_map(|error| error.causes));
+
     validate::conclude(next, report.causes)
 }
 

@@ -18,6 +18,7 @@ pub async fn convert(
     let plugins = &converters.plugins;
     let resource = target.resource();
     let wanted = target.api_version();
+
     for batch in objects.chunks_mut(BATCH) {
         let slot = plugins.serving(resource).await?.ok_or_else(|| {
             ApiError::internal(format!(
@@ -25,6 +26,7 @@ pub async fn convert(
                  {resource}`, and activate it"
             ))
         })?;
+
         let _turn = plugins.turn().await;
         computing(|| {
             for object in batch {

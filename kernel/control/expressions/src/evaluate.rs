@@ -277,6 +277,7 @@ impl<'a> Evaluator<'a, '_> {
             _ if range.is_list() => (0..).map(Value::Int).zip(range.items(self.budget)?).collect(),
             _ => range.entries(self.budget)?,
         };
+
         let mut junction = Junction::new(fold == Fold::Exists);
         let mut results = Vec::new();
         for (key, value) in entries {
@@ -294,6 +295,7 @@ impl<'a> Evaluator<'a, '_> {
                 return Ok(Value::Bool(junction.decisive));
             }
         }
+
         match fold {
             Fold::All | Fold::Exists => junction.undecided(),
             _ => self.combine(fold, results),

@@ -143,6 +143,7 @@ fn arithmetic<'a>(
             .map(V::Timestamp)
             .map_err(|_| overflow())
     };
+
     Ok(match (operator, left, right) {
         (_, V::Int(one), V::Int(other)) => V::Int(whole(operator, (*one).into(), (*other).into())?),
         (_, V::Uint(one), V::Uint(other)) => V::Uint(whole(operator, (*one).into(), (*other).into())?),

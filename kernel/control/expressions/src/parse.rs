@@ -55,6 +55,7 @@ fn check_depth(source: &str) -> Result<(), CompileError> {
     let mut level = Level::default();
     let mut outer = Vec::new();
     let mut tokens = 0;
+
     while tokens < MAX_TOKENS {
         let token = lexer.lex();
         match token.kind {
@@ -75,6 +76,7 @@ fn check_depth(source: &str) -> Result<(), CompileError> {
             _ => level.operators += 1,
         }
         tokens += 1;
+
         level.deepest = level.deepest.max(level.operators + level.conditionals + level.inner);
         let around: usize = outer.iter().map(|level| level.conditionals + 1).sum();
         if level.deepest + around > MAX_DEPTH {

@@ -87,6 +87,7 @@ impl Patch {
                 if adds_status {
                     object["status"] = Value::Object(Map::new());
                 }
+
                 let mut patched = json_patch::patch(&object, patch)?;
                 if let Some(fields) = patched.as_object_mut().filter(|_| adds_status) {
                     fields.retain(|name, value| name != "status" || *value != object["status"]);

@@ -28,6 +28,7 @@ pub fn applied(
             Operation::Create(apply.to(None)?.into_object()),
         )));
     };
+
     // An adopted object would be deleted with its new owner.
     if let Some(owner) = apply.manifest.metadata.controller()
         && stored.metadata.controller().is_none_or(|known| known.uid != owner.uid)
@@ -38,11 +39,13 @@ pub fn applied(
         );
         return Err(ApiError::new(Reason::AlreadyExists, message));
     }
+
     let next = apply.to(Some(stored))?.to_value();
     let mut patch = difference(&stored.to_value(), &next);
     if patch == json!({}) {
         return Ok(None);
     }
+
     patch["apiVersion"] = next["apiVersion"].clone();
     patch["metadata"][ObjectMeta::MANAGED_FIELDS] = next["metadata"][ObjectMeta::MANAGED_FIELDS].clone();
     let write = Write::new(key.clone(), Operation::Merge(patch));
@@ -81,6 +84,7 @@ pub fn merged(stored: &Object, patch: &Value) -> Result<Object, ApiError> {
     let Value::Object(patch) = patch else {
         return Err(ApiError::bad_request("the patch is not a JSON object"));
     };
+
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut next = stored.clone();
     let mut changed = Vec::new();
@@ -98,6 +102,7 @@ pub fn merged(stored: &Object, patch: &Value) -> Result<Object, ApiError> {
             }
         }
     }
+
     if !changed.is_empty() {
         // Setting the fields one by one would take quadratic time.
         let kept = stored.fields.clone().into_texts();

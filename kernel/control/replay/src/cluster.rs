@@ -29,16 +29,20 @@ impl Cluster {
     pub fn apply(&mut self, changes: &Changes) {
         let named = changes.symbols.iter();
         self.symbols.extend(named.map(|one| (one.symbol, one.text.clone())));
+
         let named = changes.namespaces.iter();
         self.namespaces.extend(named.map(|one| (one.name, one.clone())));
         for name in &changes.namespaces_gone {
             self.namespaces.remove(name);
         }
+
         self.budgets
             .extend(changes.budgets.iter().map(|one| (one.id, one.clone())));
         changes.budgets_gone.iter().for_each(|id| drop(self.budgets.remove(id)));
+
         let classes = changes.classes.iter();
         self.classes.extend(classes.map(|one| (one.id, one.clone())));
+
         for id in &changes.nodes_gone {
             self.nodes.remove(id);
             self.by_node.release_all(&mut self.pods, *id);
@@ -46,6 +50,7 @@ impl Cluster {
         }
         let nodes = changes.nodes.iter();
         self.nodes.extend(nodes.map(|one| (one.id, one.clone())));
+
         changes.released.iter().for_each(|pod| self.release(*pod));
         for one in &changes.bound {
             let counted = Placed {
@@ -59,12 +64,14 @@ impl Cluster {
         for pod in &changes.ending {
             cluster_model::end(&mut self.pods, *pod);
         }
+
         for one in &changes.nominated {
             self.nominations.insert(one.pod, *one);
         }
         for pod in &changes.nominated_no_more {
             self.end_nomination(*pod);
         }
+
         for id in &changes.classes_gone {
             self.classes.remove(id);
         }

@@ -104,6 +104,7 @@ impl ReplayRun {
             self.asked.push((name(at), *pod, place.answer.nodes.get(at).copied()));
         }
         self.compared.recorded_took.0 += place.micros as f64 / 1e6;
+
         let answered = place.answer.nodes.len().min(place.pods.len());
         let mut first = 0;
         while first < answered {
@@ -112,6 +113,7 @@ impl ReplayRun {
             let replayed = self.plugin.place(pods, &groups);
             self.compared.took.add(started.elapsed());
             let replayed = replayed.map_err(|error| PlaceError::new(error, &format!("at line {line}")))?;
+
             let count = replayed.nodes.len().clamp(1, answered - first);
             let whole = first == 0 && replayed == place.answer;
             if whole {
@@ -124,6 +126,7 @@ impl ReplayRun {
                 self.compared.forms += u64::from(self.compared.differences.len() == before);
                 self.take_back(pods, &replayed, line)?;
             }
+
             self.compared.decisions += count as u64;
             first += count;
         }
@@ -192,6 +195,7 @@ impl ReplayRun {
             if counted.ending || *node != Some(counted.node) {
                 continue;
             }
+
             let on = self.world.node_name(counted.node).to_owned();
             pods.push(Candidate {
                 name: name.clone(),
@@ -204,6 +208,7 @@ impl ReplayRun {
                 on,
             });
         }
+
         pods.iter().for_each(|one| self.world.release(one.pod.id));
         self.compared.scenario = Scenario {
             pods,

@@ -75,6 +75,7 @@ impl Figures {
         // All free resources, and those on nodes without room for a large pod.
         let mut free = (0, 0);
         let mut lost = (0, 0);
+
         for node in world.nodes().filter(|node| Cluster::takes_pods(node)) {
             let asked = world.asked_of(node.id);
             let all = node.allocatable;
@@ -84,6 +85,7 @@ impl Figures {
             if let Some(zone) = world.zone(node) {
                 *zones.entry(zone).or_default() += f64::from(asked.pods);
             }
+
             let left = (
                 all.milli_cpu.saturating_sub(asked.milli_cpu),
                 all.memory.saturating_sub(asked.memory),
@@ -94,6 +96,7 @@ impl Figures {
                 lost = (sum(lost.0, left.0), sum(lost.1, left.1));
             }
         }
+
         let in_zones: Vec<f64> = zones.values().copied().collect();
         Figures {
             nodes: pods.len() as u32,

@@ -16,6 +16,7 @@ pub fn to_message(scenario: &Scenario, placed: &[(&str, Result<SimulationResult,
             },
         });
     }
+
     let elsewhere = match placed {
         [(_, Ok(one)), (_, Ok(other)), ..] => {
             let pairs = one.answers.iter().zip(&other.answers);
@@ -23,6 +24,7 @@ pub fn to_message(scenario: &Scenario, placed: &[(&str, Result<SimulationResult,
         }
         _ => 0,
     };
+
     let large = scenario.large();
     PlacedAnew {
         revision: scenario.revision,

@@ -76,9 +76,11 @@ impl Recording {
         if text.len() as u64 > MAX_RECORDING_BYTES {
             return Err(Defect::TooLong);
         }
+
         // Checked first, since nothing else is known of another version.
         let first = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
         let header = version_of(first)?;
+
         let (before, last) = last_line(text).ok_or(Defect::NoLastLine)?;
         let Ok(Line::End(end)) = serde_json::from_slice(last) else {
             return Err(Defect::NoEnd);
@@ -86,6 +88,7 @@ impl Recording {
         if digest_of(before) != end.digest {
             return Err(Defect::Checksum);
         }
+
         let mut steps = Vec::new();
         let lines = before.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
         for (number, line) in lines.enumerate().skip(1) {
@@ -97,6 +100,7 @@ impl Recording {
                 }
             }
         }
+
         if steps.len() as u64 + 1 != end.lines {
             return Err(Defect::LineCount(steps.len() + 1, end.lines));
         }

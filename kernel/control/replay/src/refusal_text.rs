@@ -8,6 +8,7 @@ pub fn refusal(placement: &Placement, decision: &Unplaced, world: &Cluster) -> S
     let Some(why) = placement.refusals.get(decision.refusal as usize) else {
         return "the plugin gives no reason".to_owned();
     };
+
     // The message is created from symbols: these are the ones that the refusal uses.
     let mut symbols = Symbols::default();
     let of = |symbol: u32, symbols: &mut Symbols| symbols.number(world.text(symbol));
@@ -27,6 +28,7 @@ pub fn refusal(placement: &Placement, decision: &Unplaced, world: &Cluster) -> S
         turned_down: why.turned_down.iter().map(|one| rule(one, &mut symbols)).collect(),
         for_its_group: why.for_its_group,
     };
+
     let preemption = refusal::Preemption {
         node: (decision.nominated != 0).then(|| world.node_name(decision.nominated).to_owned()),
         victims: decision.victims.len(),

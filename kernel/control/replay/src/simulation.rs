@@ -138,6 +138,7 @@ impl<'a> Simulation<'a> {
 
     fn ask(&mut self, call: Vec<Unit>) -> Result<(), PlaceError> {
         self.send_pending()?;
+
         let (mut pods, mut groups): (Vec<Pod>, Vec<PodGroup>) = (Vec::new(), Vec::new());
         for unit in &call {
             groups.extend(unit.least.map(|least| PodGroup {
@@ -147,6 +148,7 @@ impl<'a> Simulation<'a> {
             }));
             pods.extend(unit.pods.iter().filter_map(|at| Some(self.scenario.pods.get(*at)?.pod)));
         }
+
         let started = Instant::now();
         let placed = self.plugin.place(&pods, &groups);
         self.outcome.took.add(started.elapsed());
@@ -159,8 +161,10 @@ impl<'a> Simulation<'a> {
             let error = CallError::from(PlacementError::UnknownNode(NodeId(*node)));
             return Err(PlaceError::new(error, &over(self.scenario, &call)));
         }
+
         self.outcome.decisions += placement.nodes.len() as u64;
         self.dirty.add(&self.world.uncertain(pods.iter().map(Pod::id), false));
+
         let mut first = 0;
         let mut again = Vec::new();
         for unit in call {
@@ -219,6 +223,7 @@ impl<'a> Simulation<'a> {
                 done.into_iter().for_each(|pod| self.world.release(pod));
                 return false;
             }
+
             let counted = Placed {
                 node: *node,
                 class: candidate.pod.class,
@@ -228,6 +233,7 @@ impl<'a> Simulation<'a> {
             self.world.bind(candidate.pod.id, counted);
             done.push(candidate.pod.id);
         }
+
         for (at, node) in unit.pods.iter().zip(nodes).filter(|(_, node)| **node != 0) {
             let answer = PodSimulationResult::on(self.world.node_name(*node));
             self.answer(*at, answer);
@@ -247,17 +253,20 @@ impl<'a> Simulation<'a> {
         let pod = candidate.pod;
         let invalid = |error: PlacementError| PlaceError::new(error.into(), &format!("on pod {}", candidate.name));
         committer::victims(&self.world, &pod, decision).map_err(invalid)?;
+
         let why = refusal_text::refusal(placement, decision, &self.world);
         self.answer(at, PodSimulationResult::without(&why));
         if decision.nominated != 0 {
             let uncertain = self.world.uncertain(decision.victims().chain([pod.id()]), true);
             self.dirty.add(&uncertain);
         }
+
         if decision.victims.is_empty() || !self.made_room.insert(pod.id) {
             self.end_nomination(pod.id);
             self.aside.push(Unit::one(at));
             return Ok(());
         }
+
         self.outcome.preemptors += 1;
         for victim in &decision.victims {
             self.outcome.victims += 1;
@@ -268,6 +277,7 @@ impl<'a> Simulation<'a> {
                 self.queue.push_back(Unit::one(victim));
             }
         }
+
         let ended = self.world.preempt(Nomination {
             pod: pod.id,
             node: decision.nominated,
@@ -276,6 +286,7 @@ impl<'a> Simulation<'a> {
         self.dirty
             .nominations
             .extend(ended.into_iter().chain([pod.id]).map(PodId));
+
         // Room was made for it, so it is next.
         self.queue.push_front(Unit::one(at));
         Ok(())

@@ -105,8 +105,10 @@ pub fn scenario_of(snapshot: &Snapshot, slot: &str) -> Scenario {
             }
         }
     }
+
     mirror.choose_labels_for(found.iter().map(|(_, _, id, _)| *id));
     found.sort_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
+
     let candidate = |(_, key, id, facts): &(u64, Key, PodId, PodState)| {
         let pod = mirror.pods.get(*id)?;
         let group = pod.info.group.as_ref();
@@ -123,6 +125,7 @@ pub fn scenario_of(snapshot: &Snapshot, slot: &str) -> Scenario {
             on: facts.node.clone(),
         })
     };
+
     let mut scenario = Scenario {
         pods: found.iter().filter_map(candidate).collect(),
         revision: snapshot.revision(),

@@ -32,6 +32,7 @@ pub fn is_translated(kind: &rpc::Kind) -> bool {
 pub async fn patch(api: &Backend, request: rpc::PatchRequest) -> Result<rpc::WriteResponse, Failure> {
     let mut rest = body::parse(&request.patch)?;
     let changes = take_changes(&mut rest)?;
+
     let mut attempt = 0;
     loop {
         attempt += 1;
@@ -53,6 +54,7 @@ pub async fn patch(api: &Backend, request: rpc::PatchRequest) -> Result<rpc::Wri
             add_changes(&mut patch, &changes, stored)?;
         }
         request.patch = patch.to_string().into();
+
         let may_repeat = request.expect != 0 && attempt < ATTEMPTS;
         match api.objects().patch(request).await {
             Err(status) if may_repeat && ApiError::from(status.clone()).reason == Reason::Conflict => {}

@@ -30,6 +30,7 @@ pub async fn serve(api: &Backend, problem: Option<&str>, request: Parts) -> Resu
     }
     let output = Output::negotiate(&target, &request.headers, &query)?;
     authorize(api, &target.name).await?;
+
     let (status, message) = problem.map_or(("True", "ok"), |why| ("False", why));
     let object = |name: &str| {
         let object = json!({"apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name},
@@ -39,6 +40,7 @@ pub async fn serve(api: &Backend, problem: Option<&str>, request: Parts) -> Resu
             ..Default::default()
         }
     };
+
     let answer = match target.name.as_str() {
         "" => {
             let is_selected = LabelSelector::parse(query.text("labelSelector"))?.matches(&BTreeMap::new());
@@ -55,6 +57,7 @@ pub async fn serve(api: &Backend, problem: Option<&str>, request: Parts) -> Resu
         name if NAMES.contains(&name) => output.respond(StatusCode::OK, Some(object(name))).await?,
         name => return Err(ApiError::not_found(&Key::new(COMPONENT_STATUSES, "", name)).into()),
     };
+
     let warning = "v1 ComponentStatus is deprecated in v1.19+".to_owned();
     Ok(response::with_warnings(answer, &[warning]))
 }

@@ -87,12 +87,14 @@ fn request(call: &Call, options: DeleteOptions) -> Result<rpc::DeleteRequest, Fa
             return Err(invalid(format!("Unsupported value: {other:?}: {supported}")));
         }
     };
+
     let preconditions = options.preconditions.unwrap_or_default();
     let expect = preconditions.resource_version.map_or(Ok(0), |text| text.parse());
     let grace = options
         .grace_period_seconds
         .or(call.query.number("gracePeriodSeconds")?);
     let dry_run = options.dry_run.iter().flatten().map(String::as_str);
+
     Ok(rpc::DeleteRequest {
         key: Some(call.target.key()),
         expect: expect.map_err(|_| Failure::bad_request("preconditions.resourceVersion must be a number"))?,

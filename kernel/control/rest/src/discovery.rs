@@ -50,6 +50,7 @@ async fn groups(api: &Backend) -> Result<(Vec<Group>, String), Failure> {
         .iter()
         .map(|service| (service.api_version.as_str(), service))
         .collect();
+
     let mut groups = Vec::<Group>::new();
     let mut places = HashMap::new();
     let mut add = |api_version: &str, kind: Option<rpc::Kind>| {
@@ -71,6 +72,7 @@ async fn groups(api: &Backend) -> Result<(Vec<Group>, String), Failure> {
             }),
         }
     };
+
     for kind in with_translated(served.kinds) {
         let api_version = kind.api_version.clone();
         add(&api_version, Some(kind));
@@ -78,6 +80,7 @@ async fn groups(api: &Backend) -> Result<(Vec<Group>, String), Failure> {
     for service in served.api_services.iter().filter(|service| service.is_extension) {
         add(&service.api_version, None);
     }
+
     for group in &mut groups {
         let order = |one: &Version| {
             (

@@ -29,6 +29,7 @@ pub async fn serve(api: &Backend, request: Request<RequestBody>) -> Result<Respo
             "connections to extension servers cannot be upgraded: use plain HTTP",
         ));
     }
+
     let headers = head.headers.iter().map(|(name, value)| rpc::Header {
         name: name.as_str().to_owned(),
         value: value.as_bytes().to_vec().into(),
@@ -44,11 +45,13 @@ pub async fn serve(api: &Backend, request: Request<RequestBody>) -> Result<Respo
         headers,
         body: body::read_authenticated(api, incoming).await?,
     };
+
     let mut messages = api.extensions().send_request(request).await?.into_inner();
     let first = messages.message().await?.unwrap_or_default();
     let status = u16::try_from(first.status)
         .ok()
         .and_then(|code| StatusCode::from_u16(code).ok());
+
     let frames = messages
         .map_ok(|message| Frame::data(message.data))
         .map_err(io::Error::other);

@@ -181,6 +181,7 @@ impl Measurement {
         let code = status.as_str();
         let [verb, group, version, resource, subresource, scope, component] = labels;
         let dry_run = if self.is_dry_run { "All" } else { "" };
+
         REQUESTS.add(
             [
                 verb,
@@ -195,14 +196,17 @@ impl Measurement {
             ],
             1,
         );
+
         DURATION.time(labels, took);
         if !resource.is_empty() && !matches!(verb, "WATCH" | "CONNECT") {
             SLI_DURATION.time(labels, took);
         }
+
         let is_rejected = status == StatusCode::TOO_MANY_REQUESTS && !request.flow().is_admitted;
         if is_rejected || status == StatusCode::GATEWAY_TIMEOUT {
             TERMINATIONS.add([verb, group, version, resource, subresource, scope, component, code], 1);
         }
+
         if verb != "WATCH" || status != StatusCode::OK {
             return response;
         }

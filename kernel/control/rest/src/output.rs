@@ -107,6 +107,7 @@ impl Output {
     pub fn negotiate(target: &Target, headers: &HeaderMap, query: &Query) -> Result<Self, Failure> {
         let is_listed = target.kind.verbs.iter().any(|verb| verb == "list");
         let has_table = is_listed && kind_of_subresource(&target.subresource).is_none();
+
         for range in MediaRange::accepted(headers) {
             let meta = match (range.parameter("g"), range.parameter("v")) {
                 ("meta.k8s.io", "v1") => META,
@@ -121,6 +122,7 @@ impl Output {
                 "Table" if has_table => Form::Table(Columns::of(&target.kind), row_object(query)?),
                 _ => continue,
             };
+
             let (api_version, kind) = target.body_kind();
             let format = match &form {
                 _ if range.is_json() && query.is_set("pretty") => Some(Format::IndentedJson),
@@ -131,6 +133,7 @@ impl Output {
                 Form::Metadata if meta == META => protobuf::partial_object().map(Format::Protobuf),
                 _ => None,
             };
+
             if let Some(format) = format {
                 let kind = target.kind.clone();
                 return Ok(Output {
@@ -141,6 +144,7 @@ impl Output {
                 });
             }
         }
+
         Err(Failure::not_acceptable(
             "application/json, application/yaml, and for Kubernetes' own kinds application/vnd.kubernetes.protobuf",
         ))

@@ -58,12 +58,14 @@ fn list_options(query: &Query) -> Result<rpc::ListRequest, Failure> {
             format!("Forbidden: {why}"),
         ))
     };
+
     let revision = query.revision()?;
     let token = query.text("continue");
     let limit = query.number::<i64>("limit")?.unwrap_or(0);
     if query.flag("sendInitialEvents").is_some() {
         return forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
     }
+
     let field = "resourceVersionMatch";
     let exact = match (query.text(field), revision) {
         ("", Some(1..)) if !token.is_empty() => {
@@ -94,6 +96,7 @@ fn list_options(query: &Query) -> Result<rpc::ListRequest, Failure> {
             return Err(Failure::invalid_option("ListOptions", field, message));
         }
     };
+
     Ok(rpc::ListRequest {
         selection: None,
         limit: u32::try_from(limit.max(0)).unwrap_or(u32::MAX),

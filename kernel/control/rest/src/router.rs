@@ -134,6 +134,7 @@ async fn within_version(
             Err(failure) => failure,
         },
     };
+
     if failure.code == StatusCode::NOT_FOUND && extensions::has_server(&api, api_version).await? {
         return extensions::serve(&api, request).await;
     }

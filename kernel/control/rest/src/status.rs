@@ -97,6 +97,7 @@ impl From<ApiError> for Failure {
             failure.details = json!({"name": subject.name, "group": subject.group(), "kind": subject.kind()});
             failure.message = subject.message(error.reason).unwrap_or(failure.message);
         }
+
         match error.reason {
             Reason::Unauthorized => failure.message = "Unauthorized".to_owned(),
             // Clients tell by this cause that a resize can never succeed.
@@ -229,6 +230,7 @@ fn add_causes(failure: &mut Failure, reason: Reason, causes: &[Cause]) {
             _ => texts.push(message.clone()),
         }
     }
+
     failure.message += &match (reason, texts.len()) {
         (_, 0) => String::new(),
         (Reason::Invalid, 2..) => format!(": [{}]", texts.join(", ")),

@@ -71,6 +71,7 @@ pub async fn watch(call: Call, handshake: Option<Handshake>) -> Result<Response,
         .number::<u64>("timeoutSeconds")?
         .filter(|seconds| *seconds > 0);
     let seconds = seconds.unwrap_or_else(|| rand::rng().random_range(DEFAULT_SECONDS));
+
     let mut request = tonic::Request::new(rpc::WatchRequest {
         selection: Some(call.target.selection(&call.query)),
         revision,
@@ -84,6 +85,7 @@ pub async fn watch(call: Call, handshake: Option<Handshake>) -> Result<Response,
         Err(status) if Failure::from(status.clone()).code == StatusCode::GONE => stream::iter([Err(status)]).boxed(),
         Err(status) => return Err(status.into()),
     };
+
     let is_json = call.output.message().is_none();
     let encoder = Encoder {
         output: call.output,
@@ -94,6 +96,7 @@ pub async fn watch(call: Call, handshake: Option<Handshake>) -> Result<Response,
     };
     let end = tokio::time::sleep(Duration::from_secs(seconds.min(MAX_SECONDS)));
     let chunks = chunks(until(events, end), encoder);
+
     let Some(mut handshake) = handshake else {
         let content_type = if is_json { JSON } else { protobuf::WATCH_MEDIA_TYPE };
         return Ok(response::streamed(content_type, chunks.map(Ok)));

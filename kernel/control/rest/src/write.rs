@@ -238,6 +238,7 @@ pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
         let message = "Forbidden: may not be specified for non-apply patch";
         return Err(Failure::invalid_option(options, "force", message));
     }
+
     let read = |patch: Bytes| -> Result<(Bytes, Vec<String>), Failure> {
         let warnings = check_duplicates(call, options, &patch)?.duplicates;
         if !events::is_translated(&target.kind) {
@@ -248,6 +249,7 @@ pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
         Ok((value.to_string().into(), warnings))
     };
     let (patch, warnings) = body::convert(&call.content_type, patch, read).await?;
+
     let request = rpc::PatchRequest {
         key: Some(target.key()),
         r#type: patch_type.into(),
@@ -258,6 +260,7 @@ pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
         field_validation: call.query.field_validation(options)?.into(),
         ..rpc::PatchRequest::default()
     };
+
     let written = if autoscalers::is_translated(&target.kind) {
         Box::pin(autoscalers::patch(&call.api, request)).await?
     } else {

@@ -276,10 +276,12 @@ impl Client {
         let mut request = self.bucket.list_objects_v2(Some(&self.credentials));
         request.with_prefix(self.prefix.key_of(start));
         request.with_delimiter("/");
+
         for _ in 0..MAX_PAGES {
             let response = self.send(Method::GET, request.sign(SIGNATURE_LIFETIME)).await?;
             let page = ListObjectsV2::parse_response(&in_amazons_namespace(&self.read_xml(response).await?));
             let page = page.map_err(|error| self.failed(format!("its answer is not a list of S3 ({error})")))?;
+
             all.extend(page.contents.into_iter().filter_map(|object| {
                 Some(Listed {
                     modified: object
@@ -294,6 +296,7 @@ impl Client {
                     bytes: object.size.unwrap_or_default(),
                 })
             }));
+
             match page.next_continuation_token {
                 Some(token) => request.with_continuation_token(token),
                 None => return Ok(all),

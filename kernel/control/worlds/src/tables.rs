@@ -181,6 +181,7 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
         if ops.len() > MAX_OPS {
             return Err(invalid!("a plan of {} operations: {MAX_OPS} are the limit", ops.len()));
         }
+
         let mut after = EntriesAfterPlan(BTreeMap::new());
         for (number, op) in ops.iter().enumerate() {
             let (key, entry) = E::change_of(op);
@@ -188,6 +189,7 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
                 let verb = if entry.is_some() { "set" } else { "remove" };
                 invalid!("operation {number} of its plan ({verb} {key}): {why}")
             };
+
             let table = E::table_of(&key);
             if !filled.contains(&table) {
                 return Err(refused(invalid!("it does not fill the table {table}")));
@@ -199,6 +201,7 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
             }
             after.0.insert(key, (entry, number));
         }
+
         after.check_counts(filled, before)?;
         Ok(after)
     }

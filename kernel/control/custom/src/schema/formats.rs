@@ -11,6 +11,7 @@ pub fn accepts(format: &str, value: &Value) -> bool {
     if let (Some(number), "int32") = (value.as_f64(), format) {
         return (f64::from(i32::MIN)..=f64::from(i32::MAX)).contains(&number);
     }
+
     let Some(text) = value.as_str() else { return true };
     match format.replace('-', "").as_str() {
         "bsonobjectid" => is_hex(text, 24),

@@ -34,6 +34,7 @@ fn states(source: &str) -> usize {
     // The sum of the current group, and the part of it which a repetition applies to.
     let mut sum = 0_usize;
     let mut last = 0_usize;
+
     let mut chars = source.chars();
     while let Some(next) = chars.next() {
         last = match next {
@@ -68,6 +69,7 @@ fn states(source: &str) -> usize {
         };
         sum = sum.saturating_add(last);
     }
+
     outer.into_iter().fold(sum, usize::saturating_add)
 }
 

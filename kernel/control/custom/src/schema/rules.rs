@@ -310,8 +310,10 @@ impl Evaluation<'_> {
         if node.rules_cost == 0 || value.is_null() || self.report.is_full() {
             return Some(());
         }
+
         let old = old.filter(|old| !old.is_null());
         let is_unchanged = is_unchanged || old == Some(value);
+
         if let Some(Rules { of, rules, .. }) = node.rules.as_deref() {
             for rule in rules.iter().filter(|rule| rule.is_transition() || !is_unchanged) {
                 let bindings = Bindings::default().typed("self", value, of);
@@ -333,6 +335,7 @@ impl Evaluation<'_> {
                 }
             }
         }
+
         for (name, value) in value.entries() {
             let path = if node.values.is_some() {
                 Path::Key(&path, name)
@@ -343,6 +346,7 @@ impl Evaluation<'_> {
                 self.run(field, value, old.and_then(|old| old.get(name)), is_unchanged, path)?;
             }
         }
+
         if let (Value::Array(items), Some(schema)) = (value, &node.items) {
             let earlier = node.items_by_key(old);
             for (at, item) in items.iter().enumerate() {

@@ -50,6 +50,7 @@ impl Node {
             let enums = self.constraints.iter().filter(|one| matches!(one, Constraint::Enum(_)));
             return enums.for_each(|values| values.check(value, path, report));
         }
+
         let found = type_of(value);
         let wanted = self.wanted_type();
         let fits = |wanted: &str| wanted == found || (wanted, found) == ("number", "integer");
@@ -57,9 +58,11 @@ impl Node {
             let detail = format_args!("{path} in body must be of type {wanted}: \"{found}\"");
             return report.invalid(path, &json!(found), detail);
         }
+
         for constraint in &self.constraints {
             constraint.check(value, path, report);
         }
+
         match value {
             Value::Object(fields) => {
                 if self.is_resource && !matches!(path, Path::Root) {
@@ -144,6 +147,7 @@ fn check_embedded(fields: &Map<String, Value>, path: Path<'_>, report: &mut Repo
             Some(other) => report.invalid(path.field(name), other, rule),
         }
     }
+
     let Some(given) = fields.get("metadata").filter(|metadata| !metadata.is_null()) else {
         return;
     };
@@ -186,6 +190,7 @@ impl Constraint {
         if report.is_full() || !report.spend(self.steps(value)) {
             return;
         }
+
         let mut should = |what: String| report.invalid(path, value, format_args!("{path} in body {what}"));
         let or_equal = |is_exclusive: &bool| if *is_exclusive { "" } else { "or equal to " };
         match (self, value.as_f64(), value.as_str()) {
@@ -238,6 +243,7 @@ impl Constraint {
             ("object", Value::Object(fields)) => (fields.len() as u64, "properties"),
             _ => return,
         };
+
         let plural = if bound == 1 { "" } else { "s" };
         match (self, of) {
             (Constraint::MinSize(..), "string") if size < bound => {
@@ -276,12 +282,14 @@ impl Constraint {
             Constraint::Not(node) => std::slice::from_ref(&**node),
             _ => return,
         };
+
         let causes_of = |node: &Node| report.aside(|own| node.check(value, None, path, own));
         let mut failures: Vec<_> = nodes
             .iter()
             .map(causes_of)
             .filter(|causes| !causes.is_empty())
             .collect();
+
         let rule = match (self, nodes.len() - failures.len()) {
             (Constraint::AllOf(_), _) if !failures.is_empty() => "validate all the schemas (allOf)".to_owned(),
             (Constraint::AnyOf(_), 0) => "validate at least one schema (anyOf)".to_owned(),
@@ -294,6 +302,7 @@ impl Constraint {
             _ => return,
         };
         report.invalid(path, &json!(""), format_args!("\"{path}\" must {rule}"));
+
         if !matches!(self, Constraint::AllOf(_)) {
             // The alternative that comes closest.
             failures.sort_by_key(Vec::len);

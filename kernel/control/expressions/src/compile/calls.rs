@@ -68,6 +68,7 @@ impl Compiler<'_> {
     fn binary(&mut self, operator: Operator, left: &IdedExpr, right: &IdedExpr) -> Lowered {
         use Type::{Bool, Double, Duration, Dyn, Int, String, Timestamp};
         let ((left, one), (right, other)) = (self.lower(left)?, self.lower(right)?);
+
         // The family within which values can be mixed, and the name of the type.
         let family = |of: &Type| match of {
             Int => Some(("number", "int")),
@@ -78,6 +79,7 @@ impl Compiler<'_> {
             String => Some(("string", "string")),
             _ => None,
         };
+
         if let Some((one, other)) = family(&one).zip(family(&other))
             && one.0 != other.0
         {
@@ -88,6 +90,7 @@ impl Compiler<'_> {
                 other.1,
             ));
         }
+
         let of = match operator {
             Operator::Add | Operator::Subtract | Operator::Multiply | Operator::Divide | Operator::Remainder => {
                 if one == other && one != Timestamp { one } else { Dyn }

@@ -76,12 +76,14 @@ impl Compiler<'_> {
             Type::Map(_) => vec![Type::String, of.items().clone()],
             _ => vec![Type::Dyn, Type::Dyn],
         };
+
         let outer_locals = self.locals.len();
         let outer_repeats = self.repeats;
         self.locals
             .extend(parts.variables.iter().map(|name| (*name).to_owned()).zip(types));
         self.repeats = self.repeats.saturating_mul(of.max_items());
         self.cost = self.cost.saturating_add(self.repeats);
+
         let filter = parts
             .filter
             .map(|filter| self.condition("filter", filter))
@@ -89,6 +91,7 @@ impl Compiler<'_> {
         let (body, item) = self.lower(parts.body)?;
         self.locals.truncate(outer_locals);
         self.repeats = outer_repeats;
+
         let result = match fold {
             Fold::All | Fold::Exists | Fold::ExistsOne => Type::Bool,
             Fold::List => Type::list_of(item, of.max_items()),

@@ -22,12 +22,14 @@ pub(crate) fn call<'a>(
         (_, [V::Access(check), V::String(text), rest @ ..]) => (AccessCheck::clone(check), (**text).to_owned(), rest),
         _ => return Err(EvalError::NoOverload),
     };
+
     if text.len() > 1024 {
         return Err(EvalError::failed(format!(
             "the argument of {name} is longer than 1024 bytes"
         )));
     }
     budget.charge(100)?;
+
     match (name, rest) {
         ("serviceAccount", [V::String(account)]) => {
             check.service_account = Some((text, account.chars().take(1024).collect()))

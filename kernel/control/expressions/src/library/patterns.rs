@@ -50,6 +50,7 @@ fn translated(pattern: &str) -> String {
     let mut rest = pattern;
     // The length of `out` after the opening of the current class.
     let mut class = None;
+
     while let Some(next) = rest.chars().next() {
         let mut taken = next.len_utf8();
         let after = &rest[taken..];
@@ -84,6 +85,7 @@ fn escape(text: &str, out: &mut String) -> usize {
         out.push('\\');
         return 0;
     };
+
     let mut length = letter.len_utf8();
     match letter {
         'd' => out.push_str("[0-9]"),

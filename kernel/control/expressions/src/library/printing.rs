@@ -10,11 +10,13 @@ pub(super) fn call<'a>(name: &str, arguments: &[V<'a>], budget: &mut Budget) -> 
     let ("format", [V::String(template), values]) = (name, arguments) else {
         return Err(EvalError::NoOverload);
     };
+
     let mut values = values.items(budget)?.into_iter();
     let mut out = String::new();
     let mut rest = &**template;
     while let Some((before, clause)) = rest.split_once('%') {
         out.push_str(before);
+
         let end = clause.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit());
         let precision = clause[..clause.len() - end.len()]
             .trim_start_matches('.')
@@ -29,6 +31,7 @@ pub(super) fn call<'a>(name: &str, arguments: &[V<'a>], budget: &mut Budget) -> 
             out.push('%');
             continue;
         }
+
         let value = values
             .next()
             .ok_or_else(|| EvalError::failed("the format has more clauses than values"))?;
@@ -47,6 +50,7 @@ fn formatted(verb: char, precision: usize, value: &V<'_>, budget: &mut Budget) -
             .filter_map(|digit| char::from_digit(digit.into(), 16))
             .collect()
     };
+
     Ok(match (verb, value, value.integer(), value.double()) {
         ('s', ..) => shown(value, false, budget)?,
         ('X', ..) => formatted('x', precision, value, budget)?.to_ascii_uppercase(),

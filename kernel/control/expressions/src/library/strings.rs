@@ -12,6 +12,7 @@ pub(super) fn call<'a>(name: &str, arguments: &[V<'a>], budget: &mut Budget) -> 
             _ => Err(EvalError::NoOverload),
         };
     };
+
     let text: &str = text;
     Ok(match (name, rest) {
         ("contains", [V::String(part)]) => V::Bool(text.contains(&**part)),

@@ -162,15 +162,18 @@ pub fn record_update(
     if recorded.is_empty() {
         return Ok(());
     }
+
     // Fast path: most writes change only the status, and leave the managed fields as they are.
     if (given.is_empty() || given == *recorded) && has_same_owned_fields(custom, stored, next) {
         next.metadata.managed_fields.clone_from(recorded);
         return Ok(());
     }
+
     let mut owners = Owners::of(if given.is_empty() { recorded } else { &given });
     if owners.0.is_empty() {
         return Ok(());
     }
+
     let shape = shape_of(custom, stored)?;
     let before = stored.to_value();
     let after = next.to_value();
@@ -180,6 +183,7 @@ pub fn record_update(
         changed.extend(&owner.fields);
         owner.set(changed, now);
     }
+
     owners.store(next);
     Ok(())
 }

@@ -54,6 +54,7 @@ impl Dialect {
             Some(Directive::Delete) => return Ok(Value::Object(Map::new())),
             None => {}
         }
+
         let mut merged = match object {
             Value::Object(fields) => fields,
             _ => Map::new(),
@@ -62,6 +63,7 @@ impl Dialect {
             merged.retain(|name, _| name == "name" || patch.contains_key(name));
         }
         retain_keys(&mut merged, patch)?;
+
         for (name, value) in patch {
             if let Some(field) = name.strip_prefix(ORDER) {
                 let order = items_of(name, value)?;
@@ -79,6 +81,7 @@ impl Dialect {
                 merged.extend(value.map(|value| (name.clone(), value)));
             }
         }
+
         for (name, value) in patch {
             if let Some(Value::Array(there)) = name.strip_prefix(DELETE).and_then(|field| merged.get_mut(field)) {
                 let gone: HashSet<&Value> = items_of(name, value)?.iter().collect();
@@ -138,6 +141,7 @@ impl Dialect {
                 None => changes.push(item),
             }
         }
+
         if let (Dialect::Kustomize, ListMerge::Key(by)) = (self, merge) {
             replaces |= keyed(&there, by).is_none() || keyed(patch, by).is_none();
         }
@@ -145,15 +149,18 @@ impl Dialect {
             let items = changes.into_iter().filter_map(|item| plain(item, false));
             return Ok((items.collect(), keys(&there, merge)));
         }
+
         let count = there.len();
         let mut seen = HashSet::new();
         there.retain(|item| match merge {
             ListMerge::Set => seen.insert(item.clone()),
             _ => !deleted.contains(key_of(item, merge)),
         });
+
         let kept = if self == Dialect::Kustomize { 0 } else { there.len() };
         let wanted = keys(changes.iter().copied(), merge);
         self.merge_items(merge, lists, &mut there, &changes)?;
+
         let mut stored = keys(&there, merge);
         let merged = ordered(there, merge, &wanted, &stored[..kept]);
         // Kubernetes edits the stored list in place, so that one new item for each deleted one counts as stored, at the end.

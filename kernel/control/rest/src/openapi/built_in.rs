@@ -190,6 +190,7 @@ impl Definitions {
         if let Some(default) = &field.default {
             schema["default"] = default.clone();
         }
+
         if self.version == Version::V3 && matches!(field.value, FieldType::String) {
             // A client that checks the values itself must not refuse more than the server does.
             for (_, constraint) in field.constraints.iter().filter(|(scope, _)| *scope != Scope::Client) {
@@ -200,6 +201,7 @@ impl Definitions {
                 }
             }
         }
+
         match (&field.value, field.merge) {
             (FieldType::List(_), ListMerge::Atomic) => schema["x-kubernetes-list-type"] = json!("atomic"),
             (FieldType::List(_), ListMerge::Set) => schema["x-kubernetes-list-type"] = json!("set"),
@@ -212,6 +214,7 @@ impl Definitions {
             (FieldType::Map(_), _) if field.is_atomic_map() => schema["x-kubernetes-map-type"] = json!("atomic"),
             _ => {}
         }
+
         let merge = (field.merge != ListMerge::Atomic).then_some("merge");
         let retain = upstream.is_some_and(|it| it.retains_keys).then_some("retainKeys");
         let strategies: Vec<_> = merge.into_iter().chain(retain).collect();
@@ -260,6 +263,7 @@ impl Definitions {
                 let message = upstream.and_then(|it| Table::get().message(it));
                 let message = message.or_else(|| Table::get().find("meta.k8s.io/v1", of.name));
                 let name = message.map_or_else(|| format!("{prefix}.{}", of.name), full_name);
+
                 // A kind within another one, such as a StatefulSet's claims, must get its group, version and kind.
                 let is_it = |it: &&sampan_api::KindInfo| {
                     message.is_some_and(|m| (m.api_version, m.name) == (it.api_version, it.kind))

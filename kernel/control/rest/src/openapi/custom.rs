@@ -64,6 +64,7 @@ fn reduce(schema: &mut Map<String, Value>) {
         schema.remove("items");
         schema.remove("properties");
     }
+
     let is_typed = match schema.get("type").and_then(Value::as_str) {
         _ if is_set(schema, "nullable") => false,
         Some("array") => schema.get("items").is_some_and(Value::is_object),
@@ -74,6 +75,7 @@ fn reduce(schema: &mut Map<String, Value>) {
     if !is_typed {
         schema.remove("type");
     }
+
     if let Some(Value::Array(mut required)) = schema.remove("required") {
         let of_field = |name: &Value| schema.get("properties")?.get(name.as_str()?);
         let is_nullable = |field: &Value| field["nullable"] == true;
@@ -86,6 +88,7 @@ fn reduce(schema: &mut Map<String, Value>) {
             schema.insert("required".to_owned(), Value::Array(required));
         }
     }
+
     for keyword in ["$ref", "allOf", "anyOf", "default", "not", "nullable", "oneOf"] {
         schema.remove(keyword);
     }

@@ -58,6 +58,7 @@ enum Wanted {
 /// `NotFound` for other paths, and if the caller may not discover the kinds.
 pub async fn serve(api: &Backend, request: &Parts) -> Result<Response, Failure> {
     let (wanted, api_version) = route(request).ok_or_else(Failure::no_such_path)?;
+
     let asked = rpc::DiscoverRequest {
         api_version: api_version.to_owned(),
         schemas: true,
@@ -65,6 +66,7 @@ pub async fn serve(api: &Backend, request: &Parts) -> Result<Response, Failure> 
     };
     let permit = BUILDERS.acquire().await;
     let served = api.objects().discover(asked).await?.into_inner();
+
     let mut kinds = gateway_kinds::with_translated(served.kinds);
     if wanted == Wanted::Index {
         // The index needs only the version of an available extension server, which has its own document.
@@ -81,6 +83,7 @@ pub async fn serve(api: &Backend, request: &Parts) -> Result<Response, Failure> 
     if kinds.is_empty() {
         return Err(Failure::no_such_path());
     }
+
     let known = request.headers.get(header::IF_NONE_MATCH).cloned();
     let answer = tokio::task::spawn_blocking(move || {
         let _permit = permit;

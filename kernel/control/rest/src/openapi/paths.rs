@@ -107,6 +107,7 @@ pub fn of_kind(definitions: &mut Definitions, kind: &rpc::Kind, name: &str) -> V
         },
         patches: &PATCHES[..PATCHES.len() - usize::from(kind.custom)],
     };
+
     let root = root(kind);
     let plural = &kind.plural;
     let namespace = if kind.namespaced { "/namespaces/{namespace}" } else { "" };
@@ -121,6 +122,7 @@ pub fn of_kind(definitions: &mut Definitions, kind: &rpc::Kind, name: &str) -> V
     if kind.namespaced {
         paths.push(object.path(format!("/{root}/{plural}"), &served(&["list"])));
     }
+
     for subresource in &kind.subresources {
         let other = |api_version, kind| Operations {
             kind: group_version_kind(api_version, kind),

@@ -57,6 +57,7 @@ impl Output {
         if std::mem::take(&mut first.continue_token).is_empty() {
             return self.respond_with_list(first).await;
         }
+
         let head = self.head(&first);
         let output = Arc::new(self);
         let message = output.message();
@@ -65,6 +66,7 @@ impl Output {
         let mut chunks = pages
             .then(move |(number, page)| output.clone().chunk(page, number > 0))
             .boxed();
+
         let mut response = if let Some(of) = message {
             let mut all = Vec::new();
             let mut length = 0;

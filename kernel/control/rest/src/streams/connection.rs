@@ -101,6 +101,7 @@ impl Handshake {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(header::UPGRADE, HeaderValue::from_static(name));
+
         let offered: Vec<&str> = tokens(request.headers(), protocol_header.clone()).collect();
         let protocol = offered
             .iter()
@@ -112,9 +113,11 @@ impl Handshake {
             let message = format!("unable to negotiate protocol: ask for one of {}", supported.join(", "));
             return Err(ApiError::bad_request(message));
         }
+
         if transport == Transport::WebSocket {
             headers.insert(header::SEC_WEBSOCKET_ACCEPT, accept_key(request.headers())?);
         }
+
         Ok(Handshake {
             transport,
             protocol: protocol.unwrap_or_default(),
@@ -196,6 +199,7 @@ impl Connection {
         let (mut sink, messages) = WebSocketStream::from_raw_socket(socket, Role::Server, Some(config))
             .await
             .split();
+
         let (writes, mut queued) = mpsc::channel::<Bytes>(QUEUE_LENGTH);
         let writer = tokio::spawn(async move {
             loop {
@@ -213,6 +217,7 @@ impl Connection {
             let reason = "".into();
             let _ = sink.send(Message::Close(Some(CloseFrame { code, reason }))).await;
         });
+
         // tungstenite answers pings and the closing handshake while it is read.
         let messages = messages.take_while(|message| ready(message.is_ok()));
         let reads = messages.filter_map(|message| {
@@ -223,6 +228,7 @@ impl Connection {
                     .map(Message::into_data),
             )
         });
+
         Connection {
             reads: reads.fuse().boxed(),
             writes,

@@ -48,6 +48,7 @@ fn translate(target: &Target, query: &Query) -> Result<rpc::LogsRequest, ApiErro
     if query.all("stream").next().is_some_and(|stream| stream != "All") {
         return Err(invalid("stream", "Forbidden: stdout and stderr are only read together"));
     }
+
     let since_time = query
         .all("sinceTime")
         .next()
@@ -61,6 +62,7 @@ fn translate(target: &Target, query: &Query) -> Result<rpc::LogsRequest, ApiErro
             "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified",
         ));
     }
+
     let shorten = |number| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(rpc::LogsRequest {
         namespace: target.namespace.clone(),

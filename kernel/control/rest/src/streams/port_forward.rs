@@ -34,9 +34,11 @@ pub async fn serve<B>(api: Backend, target: &Target, mut request: http::Request<
         Transport::Spdy => vec![SPDY],
     };
     let handshake = Handshake::new(&mut request, transport, &supported)?;
+
     let protocol = handshake.protocol;
     let has_channels = transport == Transport::WebSocket && protocol != SPDY_IN_WEBSOCKET;
     let ports = has_channels.then(|| ports(&Query::of(request.uri()))).transpose()?;
+
     let first = rpc::PortForwardRequest {
         namespace: target.namespace.clone(),
         pod: target.name.clone(),
@@ -48,6 +50,7 @@ pub async fn serve<B>(api: Backend, target: &Target, mut request: http::Request<
         ..first.clone()
     };
     api.runtime().port_forward(futures::stream::iter([check])).await?;
+
     let pod = Pod { api, first };
     Ok(handshake.accept(move |mut connection| async move {
         let Connection { reads, writes, .. } = &mut connection;
@@ -156,6 +159,7 @@ async fn over_channels(
             writes.send(channels.encode(channel, &port.to_le_bytes())).await.ok()?;
         }
     }
+
     let mut inputs = HashMap::new();
     let mut tasks = JoinSet::new();
     for (port, channel) in pairs() {
@@ -170,6 +174,7 @@ async fn over_channels(
             }
         });
     }
+
     let read = async {
         loop {
             if let Some((channel, data)) = channels.decode(&reads.next().await?)

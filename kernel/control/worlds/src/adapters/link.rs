@@ -78,6 +78,7 @@ impl Resolver<'_> {
         let adapter = self.adapter;
         let policy = self.policy;
         let types = adapter.types.len() as u32;
+
         let mut functions = Vec::new();
         for (index, import) in policy.imports.iter().enumerate() {
             let wanted = policy.type_of(index);
@@ -93,6 +94,7 @@ impl Resolver<'_> {
             });
         }
         functions.extend((functions.len()..policy.functions.len()).map(|index| self.of_policy(index)));
+
         let export = |name| adapter.function(name).map(|index| self.of_adapter(index));
         Ok(Relocation {
             functions,

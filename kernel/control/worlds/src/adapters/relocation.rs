@@ -55,12 +55,14 @@ impl Relocation {
                 Operator::End => depth = depth.saturating_sub(1),
                 _ => {}
             }
+
             let is_call = matches!(operator, Operator::Call { .. } | Operator::CallIndirect { .. });
             function.instruction(&match (operator, self.memory_functions) {
                 (Operator::MemorySize { .. }, Some((size, _))) => Instruction::Call(size),
                 (Operator::MemoryGrow { .. }, Some((_, grow))) => Instruction::Call(grow),
                 (operator, _) => self.instruction(operator)?,
             });
+
             if let Some(exiting) = self.exiting.filter(|_| is_call) {
                 results
                     .iter()
@@ -70,6 +72,7 @@ impl Relocation {
                     .iter()
                     .for_each(|_| _ = function.instruction(&Instruction::Drop));
             }
+
             if function.byte_len() > room {
                 return Err(AdaptError::Module("its code is too large".to_owned()));
             }

@@ -51,12 +51,14 @@ pub async fn serve<B>(api: Backend, target: &Target, mut request: http::Request<
             "you must specify at least 1 of stdin, stdout, stderr",
         ));
     }
+
     let transport = Transport::required(request.headers())?;
     let supported = match transport {
         Transport::WebSocket => channels::PROTOCOLS,
         Transport::Spdy => SPDY_PROTOCOLS,
     };
     let handshake = Handshake::new(&mut request, transport, supported)?;
+
     let is_command = target.subresource == "exec";
     let args: Vec<String> = query.all("command").map(str::to_owned).collect();
     if is_command && args.is_empty() {
@@ -64,6 +66,7 @@ pub async fn serve<B>(api: Backend, target: &Target, mut request: http::Request<
             "you must specify at least one command for the container",
         ));
     }
+
     let start = rpc::ExecStart {
         namespace: target.namespace.clone(),
         pod: target.name.clone(),
@@ -76,12 +79,14 @@ pub async fn serve<B>(api: Backend, target: &Target, mut request: http::Request<
         stdin,
         size: (tty && is_command).then_some(FIRST_SIZE),
     };
+
     let protocol = handshake.protocol;
     let version = protocol
         .strip_prefix('v')
         .and_then(|rest| rest.get(..1)?.parse().ok())
         .unwrap_or(1);
     let process = Process::start(&api, start, version).await?;
+
     let wanted = [stdin, stdout, stderr && !tty, true, tty && version >= 3];
     Ok(handshake.accept(move |mut connection| async move {
         let Connection { reads, writes, .. } = &mut connection;
@@ -121,6 +126,7 @@ async fn over_websocket(
         .into_iter()
         .find(|channel| wanted[usize::from(*channel)])?;
     writes.send(channels.encode(first, &[])).await.ok()?;
+
     let (input, inputs) = mpsc::channel(QUEUE_LENGTH);
     let read = async {
         loop {
@@ -133,6 +139,7 @@ async fn over_websocket(
             Process::send(&input, next).await?;
         }
     };
+
     let encode = move |output: &Output| channel_of(output, wanted).map(|(to, data)| channels.encode(to, data));
     tokio::select! {
         gone = read => gone,
@@ -143,6 +150,7 @@ async fn over_websocket(
 async fn over_spdy(process: Process, wanted: Wanted, reads: &mut Reads, writes: &Writes) -> Option<()> {
     let mut session = spdy::Session::new(reads, writes);
     let (input, inputs) = mpsc::channel(QUEUE_LENGTH);
+
     // Streams have odd ids, so 0 stands for none.
     let mut streams = [0; 5];
     let open = async {
@@ -167,6 +175,7 @@ async fn over_spdy(process: Process, wanted: Wanted, reads: &mut Reads, writes: 
         Some(())
     };
     tokio::time::timeout(STREAMS_TIMEOUT, open).await.ok()??;
+
     let read = async {
         loop {
             match session.next().await? {
@@ -181,6 +190,7 @@ async fn over_spdy(process: Process, wanted: Wanted, reads: &mut Reads, writes: 
         gone = read => return gone,
         ended = process.run(inputs, writes, encode) => ended?,
     }
+
     for stream in streams.into_iter().filter(|stream| *stream != 0) {
         writes.send(spdy::finish(stream)).await.ok()?;
     }

@@ -85,6 +85,7 @@ impl Process {
             send_inputs(&mut inputs, &self.requests, &window, self.has_stdin).await;
             std::future::pending().await
         };
+
         let output = async {
             loop {
                 let output = match self.responses.message().await.map(|it| it.map(|it| it.output)) {
@@ -104,6 +105,7 @@ impl Process {
                     Ok(None) => status(Err(ApiError::unavailable("the session was cut off")), self.version),
                     Err(error) => status(Err(error.into()), self.version),
                 };
+
                 if let Some(message) = encode(&output) {
                     writes.send(message).await.ok()?;
                 }
@@ -112,6 +114,7 @@ impl Process {
                 }
             }
         };
+
         tokio::select! {
             never = input => never,
             ended = output => ended,

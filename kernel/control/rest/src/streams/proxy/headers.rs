@@ -40,6 +40,7 @@ pub fn prepare_request(headers: &mut HeaderMap, uri: &Uri) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(header::UPGRADE, upgrade);
     }
+
     let is_credential = |name: &&HeaderName| CREDENTIALS.iter().any(|start| name.as_str().starts_with(start));
     for name in headers.keys().filter(is_credential).cloned().collect::<Vec<_>>() {
         headers.remove(name);
@@ -47,6 +48,7 @@ pub fn prepare_request(headers: &mut HeaderMap, uri: &Uri) {
     let protocols = tokens(headers, header::SEC_WEBSOCKET_PROTOCOL).filter(|it| !it.starts_with(TOKEN_PROTOCOL));
     let protocols = protocols.collect::<Vec<_>>().join(", ");
     set(headers, header::SEC_WEBSOCKET_PROTOCOL, protocols.as_bytes());
+
     // HTTP/2 has the host in the URI, and a header for each cookie.
     let host = uri.authority().map(|host| host.as_str().as_bytes());
     let host = host
@@ -61,6 +63,7 @@ pub fn prepare_request(headers: &mut HeaderMap, uri: &Uri) {
     let cookies = cookies.join(b"; ".as_slice());
     set(headers, header::COOKIE, &cookies);
     set(headers, header::HOST, &host);
+
     set(headers, HeaderName::from_static("x-forwarded-host"), &host);
     set(headers, HeaderName::from_static("x-forwarded-proto"), b"https");
     set(
@@ -68,6 +71,7 @@ pub fn prepare_request(headers: &mut HeaderMap, uri: &Uri) {
         HeaderName::from_static("x-forwarded-uri"),
         uri.path().as_bytes(),
     );
+
     // The links of a compressed page could not be changed.
     if tokens(headers, header::ACCEPT).any(|accepted| accepted.starts_with("text/html")) {
         headers.remove(header::ACCEPT_ENCODING);

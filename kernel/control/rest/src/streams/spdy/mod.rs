@@ -78,6 +78,7 @@ impl Parser {
             if std::mem::take(&mut self.finishes) {
                 return Ok(Some(Event::Finished(stream)));
             }
+
             let Some(mut head) = self.buffer.get(..HEAD_BYTES) else {
                 return Ok(None);
             };
@@ -85,11 +86,13 @@ impl Parser {
             let second = head.get_u32();
             let length = (second & LENGTH) as usize;
             let finishes = second & FLAG_FIN != 0;
+
             if first <= STREAM_ID {
                 self.buffer.advance(HEAD_BYTES);
                 (self.current, self.finishes) = ((first, length), finishes);
                 continue;
             }
+
             if first >> 16 != CONTROL || length > headers::MAX_BLOCK_BYTES {
                 return Err(ProtocolError);
             }
