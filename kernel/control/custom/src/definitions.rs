@@ -1,6 +1,6 @@
 //! Completes and validates CustomResourceDefinitions.
 use super::{
-    schema::{Node, report::Report, structural},
+    schema::{SchemaNode, report::Report, structural},
     webhook::{REVIEW_VERSIONS, review_version},
 };
 use sampan_api::{
@@ -287,7 +287,7 @@ fn selectable_fields(version: &Version, schema: &Value, path: Path<'_>, report: 
             format_args!("Too many: {count}: must have at most {MAX_SELECTABLE_FIELDS} items"),
         );
     }
-    let root = Node::root(schema);
+    let root = SchemaNode::root(schema);
     let mut seen = HashSet::new();
     for (at, field) in fields.iter().enumerate() {
         let path = format!("{path}[{at}].jsonPath");

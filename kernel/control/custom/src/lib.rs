@@ -18,7 +18,7 @@ use sampan_api::{
 };
 use sampan_patch::field_manager::{CustomSchema, CustomVersion};
 use sampan_state::{CustomKind, Snapshot};
-use schema::Node;
+use schema::SchemaNode;
 use std::sync::{Arc, OnceLock};
 
 /// A version of a custom kind, as one revision of its definition describes it.
@@ -29,7 +29,7 @@ pub struct KindVersion {
     source: Arc<Object>,
     /// The position among the definition's versions.
     at: usize,
-    schema: OnceLock<Arc<Node>>,
+    schema: OnceLock<Arc<SchemaNode>>,
 }
 
 impl KindVersion {
@@ -208,17 +208,17 @@ impl KindVersion {
             .then(|| version.deprecation_warning.clone().unwrap_or_else(standard))
     }
 
-    pub fn schema(&self) -> &Node {
+    pub fn schema(&self) -> &SchemaNode {
         self.schema.get_or_init(|| {
             let compile = || {
                 let spec = self.source.field_value("spec");
                 let version =
                     CustomResourceDefinitionVersion::new(&spec[CustomResourceDefinitionSpec::VERSIONS][self.at]);
-                Arc::new(Node::root(version.schema().open_api_v3_schema()))
+                Arc::new(SchemaNode::root(version.schema().open_api_v3_schema()))
             };
             let shared = self
                 .kind
-                .compiled(|| vec![OnceLock::<Arc<Node>>::new(); self.definition().versions.len()]);
+                .compiled(|| vec![OnceLock::<Arc<SchemaNode>>::new(); self.definition().versions.len()]);
             match shared.and_then(|shared| shared.get(self.at)) {
                 Some(shared) => shared.get_or_init(compile).clone(),
                 None => compile(),

@@ -4,7 +4,7 @@ mod loops;
 
 use crate::{
     CompileError, Expression, Type, parse,
-    tree::{Constant, Element, Node, Selection},
+    tree::{Constant, Element, ExprNode, Selection},
 };
 use cel::{
     IdedExpr,
@@ -99,7 +99,7 @@ impl Environment {
     }
 }
 
-type Lowered = Result<(Node, Type), CompileError>;
+type Lowered = Result<(ExprNode, Type), CompileError>;
 
 struct Compiler<'a> {
     environment: &'a Environment,
@@ -118,7 +118,7 @@ impl Compiler<'_> {
             Expr::Ident(name) => self.name(name),
             Expr::Select(select) => {
                 if let Some(name) = dotted_name(expression).and_then(|name| type_name(&name)) {
-                    return Ok((Node::Constant(Constant::Type(name)), Type::Dyn));
+                    return Ok((ExprNode::Constant(Constant::Type(name)), Type::Dyn));
                 }
                 let selection = if select.test {
                     Selection::Presence
@@ -142,22 +142,22 @@ impl Compiler<'_> {
         }
     }
 
-    fn node(&mut self, expression: &IdedExpr) -> Result<Node, CompileError> {
+    fn node(&mut self, expression: &IdedExpr) -> Result<ExprNode, CompileError> {
         Ok(self.lower(expression)?.0)
     }
 
     fn name(&mut self, name: &str) -> Lowered {
         if let Some(at) = self.locals.iter().rposition(|(local, _)| local == name) {
-            return Ok((Node::Local(at), self.locals[at].1.clone()));
+            return Ok((ExprNode::Local(at), self.locals[at].1.clone()));
         }
         if let Some((_, of)) = self.environment.variables.iter().find(|(known, _)| known == name) {
             if !self.used.iter().any(|used| used == name) {
                 self.used.push(name.to_owned());
             }
-            return Ok((Node::Variable(name.to_owned()), of.clone()));
+            return Ok((ExprNode::Variable(name.to_owned()), of.clone()));
         }
         let name = type_name(name).ok_or_else(|| CompileError::Undeclared(name.to_owned()))?;
-        Ok((Node::Constant(Constant::Type(name)), Type::Dyn))
+        Ok((ExprNode::Constant(Constant::Type(name)), Type::Dyn))
     }
 
     fn select(&mut self, operand: &IdedExpr, field: &str, selection: Selection) -> Lowered {
@@ -174,7 +174,7 @@ impl Compiler<'_> {
             Selection::Value if !is_optional => of.property(&name).clone(),
             _ => of.property(&name).clone().optional(),
         };
-        Ok((Node::Select(Box::new(operand), field.to_owned(), selection), result))
+        Ok((ExprNode::Select(Box::new(operand), field.to_owned(), selection), result))
     }
 
     fn list(&mut self, list: &ListExpr) -> Lowered {
@@ -185,7 +185,7 @@ impl Compiler<'_> {
             elements.push(Element { value, optional });
         }
         let of = Type::list_of(Type::Dyn, elements.len() as u64);
-        Ok((Node::List(elements), of))
+        Ok((ExprNode::List(elements), of))
     }
 
     fn map(&mut self, entries: &[IdedEntryExpr]) -> Lowered {
@@ -195,17 +195,17 @@ impl Compiler<'_> {
                 EntryExpr::MapEntry(entry) => (self.node(&entry.key)?, &entry.value, entry.optional),
                 EntryExpr::StructField(field) => {
                     let name = Type::Object(Arc::default()).unescaped(&field.field).into_owned();
-                    (Node::Constant(Constant::String(name)), &field.value, field.optional)
+                    (ExprNode::Constant(Constant::String(name)), &field.value, field.optional)
                 }
             };
             let value = self.node(value)?;
             lowered.push((key, Element { value, optional }));
         }
-        Ok((Node::Map(lowered), Type::Dyn))
+        Ok((ExprNode::Map(lowered), Type::Dyn))
     }
 }
 
-fn constant(literal: &LiteralValue) -> (Node, Type) {
+fn constant(literal: &LiteralValue) -> (ExprNode, Type) {
     let (constant, of) = match literal {
         LiteralValue::Null => (Constant::Null, Type::Dyn),
         LiteralValue::Boolean(value) => (Constant::Bool(*value.inner()), Type::Bool),
@@ -215,7 +215,7 @@ fn constant(literal: &LiteralValue) -> (Node, Type) {
         LiteralValue::String(value) => (Constant::String(value.inner().to_owned()), Type::String),
         LiteralValue::Bytes(value) => (Constant::Bytes(value.inner().to_vec()), Type::Bytes),
     };
-    (Node::Constant(constant), of)
+    (ExprNode::Constant(constant), of)
 }
 
 fn type_name(name: &str) -> Option<&'static str> {

@@ -4,7 +4,7 @@ use crate::{
     bindings::Bound,
     error::{EvalError, Evaluated},
     library, operators,
-    tree::{Constant, Element, Fold, Loop, Node, Selection},
+    tree::{Constant, Element, ExprNode, Fold, Loop, Selection},
     value::Text,
 };
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 /// Limit of the recursion, which fields of `variables` that read each other add to.
 const MAX_DEPTH: usize = 200;
 
-pub(crate) fn run<'a>(root: &'a Node, bindings: &Bindings<'a>, budget: &mut Budget) -> Evaluated<Value<'a>> {
+pub(crate) fn run<'a>(root: &'a ExprNode, bindings: &Bindings<'a>, budget: &mut Budget) -> Evaluated<Value<'a>> {
     budget.begin_expression();
     let mut evaluator = Evaluator {
         bindings,
@@ -59,37 +59,37 @@ impl Junction {
 }
 
 impl<'a> Evaluator<'a, '_> {
-    fn value(&mut self, node: &'a Node) -> Evaluated<Value<'a>> {
+    fn value(&mut self, node: &'a ExprNode) -> Evaluated<Value<'a>> {
         self.budget.charge(1)?;
         if self.depth >= MAX_DEPTH {
             return Err(EvalError::failed("the variables are nested too deeply"));
         }
         self.depth += 1;
         let value = match node {
-            Node::Constant(constant) => self.constant(constant),
-            Node::Variable(name) => self.bindings.get(name).map_or_else(|| Err(unbound(name)), Bound::value),
-            Node::Local(at) => self.locals.get(*at).cloned().ok_or(EvalError::NoOverload),
-            Node::Select(operand, field, selection) => self.select(operand, field, *selection),
-            Node::Index { of, index, optional } => self.index(of, index, *optional),
-            Node::List(elements) => self.list(elements),
-            Node::Map(entries) => self.map(entries),
-            Node::Logic { decisive, terms } => self.logic(*decisive, terms),
-            Node::Conditional(parts) => self
+            ExprNode::Constant(constant) => self.constant(constant),
+            ExprNode::Variable(name) => self.bindings.get(name).map_or_else(|| Err(unbound(name)), Bound::value),
+            ExprNode::Local(at) => self.locals.get(*at).cloned().ok_or(EvalError::NoOverload),
+            ExprNode::Select(operand, field, selection) => self.select(operand, field, *selection),
+            ExprNode::Index { of, index, optional } => self.index(of, index, *optional),
+            ExprNode::List(elements) => self.list(elements),
+            ExprNode::Map(entries) => self.map(entries),
+            ExprNode::Logic { decisive, terms } => self.logic(*decisive, terms),
+            ExprNode::Conditional(parts) => self
                 .holds(&parts[0])
                 .and_then(|holds| self.value(&parts[if holds { 1 } else { 2 }])),
-            Node::Or { operands, unwrap } => self.or(operands, *unwrap),
-            Node::Binary(operator, operands) => self.value(&operands[0]).and_then(|left| {
+            ExprNode::Or { operands, unwrap } => self.or(operands, *unwrap),
+            ExprNode::Binary(operator, operands) => self.value(&operands[0]).and_then(|left| {
                 let right = self.value(&operands[1])?;
                 operators::apply(*operator, &left, &right, self.budget)
             }),
-            Node::Call(name, arguments) => self.call(name, arguments),
-            Node::Loop(repeated) => self.repeat(repeated),
+            ExprNode::Call(name, arguments) => self.call(name, arguments),
+            ExprNode::Loop(repeated) => self.repeat(repeated),
         };
         self.depth -= 1;
         value.and_then(Value::within_depth)
     }
 
-    fn holds(&mut self, node: &'a Node) -> Evaluated<bool> {
+    fn holds(&mut self, node: &'a ExprNode) -> Evaluated<bool> {
         as_bool(self.value(node))
     }
 
@@ -110,7 +110,7 @@ impl<'a> Evaluator<'a, '_> {
         })
     }
 
-    fn select(&mut self, operand: &'a Node, field: &'a str, selection: Selection) -> Evaluated<Value<'a>> {
+    fn select(&mut self, operand: &'a ExprNode, field: &'a str, selection: Selection) -> Evaluated<Value<'a>> {
         let (operand, is_optional) = unwrapped(self.value(operand)?);
         let found = match &operand {
             None => None,
@@ -147,7 +147,7 @@ impl<'a> Evaluator<'a, '_> {
         value.map(Some)
     }
 
-    fn index(&mut self, of: &'a Node, index: &'a Node, optional: bool) -> Evaluated<Value<'a>> {
+    fn index(&mut self, of: &'a ExprNode, index: &'a ExprNode, optional: bool) -> Evaluated<Value<'a>> {
         let ((of, is_optional), index) = (unwrapped(self.value(of)?), self.value(index)?);
         let found = match &of {
             None => None,
@@ -188,7 +188,7 @@ impl<'a> Evaluator<'a, '_> {
         items.collect::<Evaluated<_>>().map(Value::list)
     }
 
-    fn map(&mut self, entries: &'a [(Node, Element)]) -> Evaluated<Value<'a>> {
+    fn map(&mut self, entries: &'a [(ExprNode, Element)]) -> Evaluated<Value<'a>> {
         let mut map = Vec::new();
         for (key, element) in entries {
             let key = self.value(key)?;
@@ -209,7 +209,7 @@ impl<'a> Evaluator<'a, '_> {
         Ok(())
     }
 
-    fn logic(&mut self, decisive: bool, terms: &'a [Node]) -> Evaluated<Value<'a>> {
+    fn logic(&mut self, decisive: bool, terms: &'a [ExprNode]) -> Evaluated<Value<'a>> {
         let mut junction = Junction::new(decisive);
         for term in terms {
             if junction.is_decided_by(self.holds(term))? {
@@ -219,7 +219,7 @@ impl<'a> Evaluator<'a, '_> {
         junction.undecided()
     }
 
-    fn or(&mut self, operands: &'a [Node; 2], unwrap: bool) -> Evaluated<Value<'a>> {
+    fn or(&mut self, operands: &'a [ExprNode; 2], unwrap: bool) -> Evaluated<Value<'a>> {
         match self.value(&operands[0])? {
             Value::Optional(None) => self.value(&operands[1]),
             Value::Optional(Some(value)) if unwrap => Ok(Value::clone(&value)),
@@ -228,7 +228,7 @@ impl<'a> Evaluator<'a, '_> {
         }
     }
 
-    fn call(&mut self, name: &'static str, arguments: &'a [Node]) -> Evaluated<Value<'a>> {
+    fn call(&mut self, name: &'static str, arguments: &'a [ExprNode]) -> Evaluated<Value<'a>> {
         let arguments = arguments
             .iter()
             .map(|argument| self.value(argument))

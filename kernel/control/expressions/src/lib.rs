@@ -50,7 +50,7 @@ use value::Value;
 /// A compiled expression.
 #[derive(Debug)]
 pub struct Expression {
-    root: tree::Node,
+    root: tree::ExprNode,
     result: Type,
     estimated_cost: u64,
     /// The declared variables that it names.

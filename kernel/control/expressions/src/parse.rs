@@ -36,10 +36,10 @@ pub(crate) fn parse(source: &str) -> Result<IdedExpr, CompileError> {
 
 /// The tokens between two brackets.
 #[derive(Default)]
-struct Level {
+struct Bracketed {
     /// The operators of the current term.
     operators: usize,
-    /// The conditionals so far: each holds the rest of the level.
+    /// The conditionals so far: each holds the rest of the tokens.
     conditionals: usize,
     /// The depth of the deepest brackets in the current term.
     inner: usize,
@@ -52,7 +52,7 @@ struct Level {
 fn check_depth(source: &str) -> Result<(), CompileError> {
     use TokenKind as T;
     let mut lexer = Lexer::new(source);
-    let mut level = Level::default();
+    let mut current = Bracketed::default();
     let mut outer = Vec::new();
     let mut tokens = 0;
 
@@ -62,24 +62,26 @@ fn check_depth(source: &str) -> Result<(), CompileError> {
             T::TokEnd => return Ok(()),
             T::TokWhitespace | T::TokComment => continue,
             T::TokLeftBracket | T::TokLeftBrace | T::TokLeftParen => {
-                level.operators += usize::from(token.kind == T::TokLeftBracket);
-                outer.push(std::mem::take(&mut level));
+                current.operators += usize::from(token.kind == T::TokLeftBracket);
+                outer.push(std::mem::take(&mut current));
             }
             T::TokRightBracket | T::TokRightBrace | T::TokRightParen => {
-                let closed = std::mem::replace(&mut level, outer.pop().unwrap_or_default());
-                level.inner = level.inner.max(closed.deepest + 1);
+                let closed = std::mem::replace(&mut current, outer.pop().unwrap_or_default());
+                current.inner = current.inner.max(closed.deepest + 1);
             }
-            T::TokComma => (level.operators, level.inner, level.conditionals) = (0, 0, 0),
-            T::TokLogicalAnd | T::TokLogicalOr => (level.operators, level.inner) = (0, 0),
-            T::TokColon => (level.operators, level.inner, level.conditionals) = (0, 0, level.conditionals + 1),
+            T::TokComma => (current.operators, current.inner, current.conditionals) = (0, 0, 0),
+            T::TokLogicalAnd | T::TokLogicalOr => (current.operators, current.inner) = (0, 0),
+            T::TokColon => (current.operators, current.inner, current.conditionals) = (0, 0, current.conditionals + 1),
             T::TokIdent | T::TokString | T::TokInt | T::TokTrue | T::TokFalse | T::TokNull => {}
-            _ => level.operators += 1,
+            _ => current.operators += 1,
         }
         tokens += 1;
 
-        level.deepest = level.deepest.max(level.operators + level.conditionals + level.inner);
-        let around: usize = outer.iter().map(|level| level.conditionals + 1).sum();
-        if level.deepest + around > MAX_DEPTH {
+        current.deepest = current
+            .deepest
+            .max(current.operators + current.conditionals + current.inner);
+        let around: usize = outer.iter().map(|one| one.conditionals + 1).sum();
+        if current.deepest + around > MAX_DEPTH {
             return Err(CompileError::TooLarge("nested more than 100 deep"));
         }
     }

@@ -2,35 +2,35 @@
 use regex::Regex;
 
 #[derive(Debug)]
-pub(crate) enum Node {
+pub(crate) enum ExprNode {
     Constant(Constant),
     /// A declared variable.
     Variable(String),
     /// The variable of an enclosing loop, by its position from the outermost.
     Local(usize),
-    Select(Box<Node>, String, Selection),
+    Select(Box<ExprNode>, String, Selection),
     Index {
-        of: Box<Node>,
-        index: Box<Node>,
+        of: Box<ExprNode>,
+        index: Box<ExprNode>,
         optional: bool,
     },
     List(Vec<Element>),
-    Map(Vec<(Node, Element)>),
+    Map(Vec<(ExprNode, Element)>),
     /// `&&` if `decisive` is false, `||` if it is true.
     Logic {
         decisive: bool,
-        terms: Vec<Node>,
+        terms: Vec<ExprNode>,
     },
     /// The condition and the two results.
-    Conditional(Box<[Node; 3]>),
+    Conditional(Box<[ExprNode; 3]>),
     /// `or`, or with `unwrap`, `orValue`. The second operand is evaluated only if the first is empty.
     Or {
-        operands: Box<[Node; 2]>,
+        operands: Box<[ExprNode; 2]>,
         unwrap: bool,
     },
-    Binary(Operator, Box<[Node; 2]>),
+    Binary(Operator, Box<[ExprNode; 2]>),
     /// A function of the library. A receiver is the first argument.
-    Call(&'static str, Vec<Node>),
+    Call(&'static str, Vec<ExprNode>),
     Loop(Box<Loop>),
 }
 
@@ -60,7 +60,7 @@ pub(crate) enum Selection {
 /// An item of a list or a value of a map. An optional one (`[?a]`) is left out if it is empty.
 #[derive(Debug)]
 pub(crate) struct Element {
-    pub value: Node,
+    pub value: ExprNode,
     pub optional: bool,
 }
 
@@ -84,11 +84,11 @@ pub(crate) enum Operator {
 #[derive(Debug)]
 pub(crate) struct Loop {
     pub fold: Fold,
-    pub range: Node,
+    pub range: ExprNode,
     /// True if it has two variables: the index or key, and the value.
     pub pairs: bool,
-    pub filter: Option<Node>,
-    pub body: Node,
+    pub filter: Option<ExprNode>,
+    pub body: ExprNode,
 }
 
 /// The way in which a loop combines the results of its body.

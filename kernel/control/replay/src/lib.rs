@@ -21,7 +21,7 @@ pub use figures::{Figures, LargePod, Spread};
 pub use messages::to_message;
 pub use recording::{Defect, Recording, RecordingError, Writer};
 pub use simulation::{SimulationResult, simulate_placement};
-pub use state::{ScenarioError, Source, read, scenario_of};
+pub use state::{Replayable, ScenarioError, read, scenario_of};
 
 use cluster::Cluster;
 use cluster_model::Placed;

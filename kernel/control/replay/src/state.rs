@@ -10,7 +10,7 @@ use std::{fs::File, io::Read, path::Path};
 
 /// The content of a file that can be replayed.
 #[derive(Debug)]
-pub enum Source {
+pub enum Replayable {
     /// The pods of a scheduler name, in the order in which they were created.
     Snapshot(Box<Scenario>),
     Recording(Box<Recording>),
@@ -39,9 +39,9 @@ pub enum ScenarioError {
 ///
 /// # Errors
 /// If it cannot be read, is neither of these, is damaged, or is a snapshot without pods of this scheduler name.
-pub fn read(path: &Path, slot: &str, key_dir: Option<&Path>) -> Result<Source, ScenarioError> {
+pub fn read(path: &Path, slot: &str, key_dir: Option<&Path>) -> Result<Replayable, ScenarioError> {
     if begins_as_recording(path) {
-        return Ok(Source::Recording(Box::new(Recording::read(path)?)));
+        return Ok(Replayable::Recording(Box::new(Recording::read(path)?)));
     }
     let identities = Identities::found_in(key_dir.map(|dir| dir.join(KEY_FILE)));
     let store = match load_state(path, &identities) {
@@ -66,7 +66,7 @@ pub fn read(path: &Path, slot: &str, key_dir: Option<&Path>) -> Result<Source, S
             others: others(&snapshot),
         });
     }
-    Ok(Source::Snapshot(Box::new(scenario)))
+    Ok(Replayable::Snapshot(Box::new(scenario)))
 }
 
 fn begins_as_recording(path: &Path) -> bool {

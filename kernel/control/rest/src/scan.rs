@@ -39,7 +39,7 @@ impl Scan {
         let mut scan = Scan::default();
         let mut parser = serde_json::Deserializer::from_slice(json);
         scan.head = Some(Head::default());
-        let read = Node(&mut scan, &Path::Root).deserialize(&mut parser);
+        let read = ValueScan(&mut scan, &Path::Root).deserialize(&mut parser);
         if read.and_then(|()| parser.end()).is_err() || !scan.duplicates.is_empty() {
             scan.head = None;
         }
@@ -52,10 +52,10 @@ impl Scan {
 #[serde(transparent)]
 pub struct Name<'a>(#[serde(borrow)] pub Cow<'a, str>);
 
-/// The value at a path.
-struct Node<'a>(&'a mut Scan, &'a Path<'a>);
+/// Scans the value at a path.
+struct ValueScan<'a>(&'a mut Scan, &'a Path<'a>);
 
-impl Node<'_> {
+impl ValueScan<'_> {
     /// Returns the field of the head that this value is.
     fn field(&mut self) -> Option<&mut Option<String>> {
         let head = self.0.head.as_mut()?;
@@ -76,7 +76,7 @@ impl Node<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Node<'_> {
+impl<'de> DeserializeSeed<'de> for ValueScan<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -93,7 +93,7 @@ macro_rules! scalars {
     };
 }
 
-impl<'de> Visitor<'de> for Node<'_> {
+impl<'de> Visitor<'de> for ValueScan<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -119,7 +119,7 @@ impl<'de> Visitor<'de> for Node<'_> {
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
         self.check_type();
         let mut index = 0;
-        while let Some(()) = items.next_element_seed(Node(self.0, &Path::Item(self.1, index)))? {
+        while let Some(()) = items.next_element_seed(ValueScan(self.0, &Path::Item(self.1, index)))? {
             index += 1;
         }
         Ok(())
@@ -141,7 +141,7 @@ impl<'de> Visitor<'de> for Node<'_> {
             if name.starts_with("$serde_json") {
                 self.0.head = None;
             }
-            fields.next_value_seed(Node(self.0, &path))?;
+            fields.next_value_seed(ValueScan(self.0, &path))?;
         }
         Ok(())
     }

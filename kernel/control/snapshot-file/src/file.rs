@@ -74,9 +74,9 @@ impl<W: Write> Encoder<W> {
 }
 
 /// The decrypted bytes of a file, which can be read again.
-trait Source: Read + Seek + Send + Sync {}
+trait Rereadable: Read + Seek + Send + Sync {}
 
-impl<T: Read + Seek + Send + Sync> Source for T {}
+impl<T: Read + Seek + Send + Sync> Rereadable for T {}
 
 /// A verified snapshot file. Its state is not in memory: each use reads the records again.
 pub struct SnapshotFile {
@@ -85,7 +85,7 @@ pub struct SnapshotFile {
     pub keys: Option<ClusterKeys>,
     pub contents: Contents,
     sections: Vec<(Section, usize)>,
-    source: Box<dyn Source>,
+    source: Box<dyn Rereadable>,
     checksum: Option<u32>,
 }
 
@@ -105,7 +105,12 @@ impl SnapshotFile {
         Self::verify(path, Box::new(Cursor::new(content)), bytes, identities)
     }
 
-    fn verify(path: &Path, source: Box<dyn Source>, bytes: u64, identities: &Identities) -> Result<Self, BackupError> {
+    fn verify(
+        path: &Path,
+        source: Box<dyn Rereadable>,
+        bytes: u64,
+        identities: &Identities,
+    ) -> Result<Self, BackupError> {
         let (mut source, is_encrypted) = decrypted(path, source, identities)?;
         let mut records = Records::open(path, &mut *source, None)?;
         let mut summary = Summary::default();
@@ -200,7 +205,7 @@ struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    fn open(path: &'a Path, source: &'a mut dyn Source, checksum: Option<u32>) -> Result<Self, BackupError> {
+    fn open(path: &'a Path, source: &'a mut dyn Rereadable, checksum: Option<u32>) -> Result<Self, BackupError> {
         let start = peek(source).map_err(failed(path))?;
         if let Some((_, advice)) = OTHERS.into_iter().find(|(magic, _)| start.starts_with(magic)) {
             return Err(invalid(path, advice));
@@ -239,9 +244,9 @@ impl<'a> Records<'a> {
 /// Returns the decrypted bytes, and whether they were encrypted.
 fn decrypted(
     path: &Path,
-    mut source: Box<dyn Source>,
+    mut source: Box<dyn Rereadable>,
     identities: &Identities,
-) -> Result<(Box<dyn Source>, bool), BackupError> {
+) -> Result<(Box<dyn Rereadable>, bool), BackupError> {
     let start = peek(&mut *source).map_err(failed(path))?;
     if start.is_empty() {
         return Err(BackupError::Empty(path.to_owned()));
@@ -258,7 +263,7 @@ fn decrypted(
 }
 
 /// Returns the first bytes, and leaves the source at its beginning.
-fn peek(source: &mut dyn Source) -> io::Result<Vec<u8>> {
+fn peek(source: &mut dyn Rereadable) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
     source.rewind()?;
     Read::take(&mut *source, AGE.len() as u64).read_to_end(&mut start)?;

@@ -1,5 +1,5 @@
 //! Pruning and defaulting: removes the fields that a schema lacks, and sets the missing ones that have a default.
-use super::{Node, RESOURCE_FIELDS, content};
+use super::{RESOURCE_FIELDS, SchemaNode, content};
 use sampan_api::{ApiError, Fields, MAX_OBJECT_BYTES, Object, Reason, json::FieldValue};
 use sampan_kinds::schema::{Path, Schema};
 use serde_json::{Map, Value};
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 /// Limit of the reported unknown fields.
 const MAX_UNKNOWN: usize = 100;
 
-impl Node {
+impl SchemaNode {
     /// Removes the unknown fields of an object, and returns their paths.
     ///
     /// # Errors

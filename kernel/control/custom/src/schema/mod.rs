@@ -24,7 +24,7 @@ const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "st
 
 /// The schema of a value, without its descriptions.
 #[derive(Default)]
-pub struct Node {
+pub struct SchemaNode {
     /// One of [`TYPES`]; empty for any.
     of: &'static str,
     is_nullable: bool,
@@ -37,12 +37,12 @@ pub struct Node {
     is_atomic: bool,
     list: ListType,
     /// Sorted by name.
-    properties: Vec<(String, Node)>,
+    properties: Vec<(String, SchemaNode)>,
     /// The positions of the properties that have a default.
     defaulted: Box<[usize]>,
     /// The schema of a map's values.
-    values: Option<Box<Node>>,
-    pub items: Option<Box<Node>>,
+    values: Option<Box<SchemaNode>>,
+    pub items: Option<Box<SchemaNode>>,
     /// With the length of its JSON.
     default: Option<(Value, usize)>,
     constraints: Vec<Constraint>,
@@ -64,22 +64,22 @@ enum Constraint {
     /// A bound on the number of characters, items or properties, for values of the named type.
     MinSize(&'static str, u64),
     MaxSize(&'static str, u64),
-    AllOf(Vec<Node>),
-    AnyOf(Vec<Node>),
-    OneOf(Vec<Node>),
-    Not(Box<Node>),
+    AllOf(Vec<SchemaNode>),
+    AnyOf(Vec<SchemaNode>),
+    OneOf(Vec<SchemaNode>),
+    Not(Box<SchemaNode>),
 }
 
-impl Node {
+impl SchemaNode {
     /// Compiles the schema of a version. Malformed keys are ignored: [`structural::check`] has refused them.
     pub fn root(schema: &Value) -> Self {
-        Node::compile(schema, Place::ROOT, Path::Root, &mut Report::default())
+        SchemaNode::compile(schema, Place::ROOT, Path::Root, &mut Report::default())
     }
 
     /// Compiles an alternative, which has no rules.
     fn of(schema: &Value) -> Self {
         let place = Place::ROOT.below(schema, "not");
-        Node::compile(schema, place, Path::Root, &mut Report::default())
+        SchemaNode::compile(schema, place, Path::Root, &mut Report::default())
     }
 
     /// Compiles a schema, and reports what is wrong with its rules.
@@ -88,7 +88,7 @@ impl Node {
         let [values, items] = ["additionalProperties", "items"].map(|key| {
             let is_given = schema[key].is_object() || schema[key].is_boolean();
             is_given.then(|| {
-                Box::new(Node::compile(
+                Box::new(SchemaNode::compile(
                     &schema[key],
                     place.below(schema, key),
                     path.field(key),
@@ -98,8 +98,12 @@ impl Node {
         });
         let inner = place.below(schema, "properties");
         let path = path.field("properties");
-        let property =
-            |(name, one): (&String, _)| (name.clone(), Node::compile(one, inner, Path::Key(&path, name), report));
+        let property = |(name, one): (&String, _)| {
+            (
+                name.clone(),
+                SchemaNode::compile(one, inner, Path::Key(&path, name), report),
+            )
+        };
         let mut properties: Vec<_> = schema["properties"].entries().map(property).collect();
         let children = properties
             .iter()
@@ -112,7 +116,7 @@ impl Node {
             .fold(own_cost, u64::saturating_add);
         properties.sort_by(|(one, _), (other, _)| one.cmp(other));
         let default = Some(&schema["default"]).filter(|default| !default.is_null());
-        Node {
+        SchemaNode {
             of: TYPES
                 .into_iter()
                 .find(|name| schema["type"] == *name)
@@ -140,7 +144,7 @@ impl Node {
         }
     }
 
-    fn property(&self, name: &str) -> Option<&Node> {
+    fn property(&self, name: &str) -> Option<&SchemaNode> {
         let at = self
             .properties
             .binary_search_by(|(known, _)| (**known).cmp(name))
@@ -149,14 +153,14 @@ impl Node {
     }
 
     /// Returns the schema of a field, or of a map's entry.
-    pub fn field(&self, name: &str) -> Option<&Node> {
+    pub fn field(&self, name: &str) -> Option<&SchemaNode> {
         self.property(name).or(self.values.as_deref())
     }
 
     /// Returns the type of the value at a path such as `.spec.color`; `None` if the schema does not declare it.
     pub fn type_at(&self, path: &str) -> Option<&'static str> {
         let mut names = path.strip_prefix('.')?.split('.');
-        names.try_fold(self, Node::field).map(|node| node.of)
+        names.try_fold(self, SchemaNode::field).map(|node| node.of)
     }
 
     /// Returns the fields that identify an item of this list, with their defaults; `None` if it is no map.
@@ -170,7 +174,7 @@ impl Node {
     }
 }
 
-impl CustomSchema for Node {
+impl CustomSchema for SchemaNode {
     fn field(&self, name: &str) -> Option<&dyn CustomSchema> {
         Some(self.field(name)?)
     }
@@ -206,7 +210,7 @@ fn constraints(schema: &Value) -> Vec<Constraint> {
             list.as_array()
                 .filter(|list| !list.is_empty())?
                 .iter()
-                .map(Node::of)
+                .map(SchemaNode::of)
                 .collect(),
         )
     };
@@ -229,7 +233,7 @@ fn constraints(schema: &Value) -> Vec<Constraint> {
             "allOf" => Constraint::AllOf(nodes(value)?),
             "anyOf" => Constraint::AnyOf(nodes(value)?),
             "oneOf" => Constraint::OneOf(nodes(value)?),
-            "not" if value.is_object() => Constraint::Not(Box::new(Node::of(value))),
+            "not" if value.is_object() => Constraint::Not(Box::new(SchemaNode::of(value))),
             _ => return None,
         })
     };

@@ -1,6 +1,6 @@
 //! Validation rules in CEL: `x-kubernetes-validations`.
 use super::{
-    Node,
+    SchemaNode,
     report::{Report, shown},
 };
 use sampan_api::json::FieldValue;
@@ -301,7 +301,7 @@ impl Evaluation<'_> {
     /// Returns `None` once the budget is used up.
     pub fn run(
         &mut self,
-        node: &Node,
+        node: &SchemaNode,
         value: &Value,
         old: Option<&Value>,
         is_unchanged: bool,

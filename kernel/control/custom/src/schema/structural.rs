@@ -3,7 +3,7 @@
 mod list_types;
 
 use super::{
-    Node, RESOURCE_FIELDS, TYPES,
+    RESOURCE_FIELDS, SchemaNode, TYPES,
     report::Report,
     rules::{self, KEY as RULES, Place},
     validate::type_of,
@@ -64,7 +64,7 @@ pub fn check(schema: &Value, path: Path<'_>, report: &mut Report) {
     if report.causes.len() > known {
         return;
     }
-    let root = Node::compile(schema, Place::ROOT, path, report);
+    let root = SchemaNode::compile(schema, Place::ROOT, path, report);
     if root.rules_cost > rules::MAX_SCHEMA_COST {
         let what = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
         report.forbidden(path, rules::too_costly(what, root.rules_cost, rules::MAX_SCHEMA_COST));
@@ -309,7 +309,7 @@ impl<'a> Checker<'a> {
 }
 
 /// Checks that each default is a valid value of its field.
-fn defaults(node: &Node, path: Path<'_>, budget: &mut Budget, report: &mut Report) {
+fn defaults(node: &SchemaNode, path: Path<'_>, budget: &mut Budget, report: &mut Report) {
     if let Some((default, _)) = &node.default {
         let mut value = default.clone();
         let mut unknown = Vec::new();

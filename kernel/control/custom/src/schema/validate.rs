@@ -1,6 +1,6 @@
 //! Validates values by a schema. An update is ratcheted: a value that it leaves unchanged passes, so an object stays writable
 //! after its schema has become stricter.
-use super::{Constraint, ListType, Node, content, formats, report::Report, rules::Evaluation};
+use super::{Constraint, ListType, SchemaNode, content, formats, report::Report, rules::Evaluation};
 use sampan_api::{ApiError, Cause, Meta, Object};
 use sampan_expressions::{Budget, has_format};
 use sampan_kinds::{schema::Path, validate};
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{HashMap, HashSet};
 
-impl Node {
+impl SchemaNode {
     /// Validates a pruned and defaulted object.
     ///
     /// # Errors
@@ -283,7 +283,7 @@ impl Constraint {
             _ => return,
         };
 
-        let causes_of = |node: &Node| report.aside(|own| node.check(value, None, path, own));
+        let causes_of = |node: &SchemaNode| report.aside(|own| node.check(value, None, path, own));
         let mut failures: Vec<_> = nodes
             .iter()
             .map(causes_of)

@@ -3,7 +3,7 @@ use super::{Compiler, Lowered, dotted_name, without_optional};
 use crate::{
     CompileError, Type,
     library::{patterns, signatures},
-    tree::{Constant, Node, Operator, Selection},
+    tree::{Constant, ExprNode, Operator, Selection},
 };
 use cel::{
     IdedExpr,
@@ -37,7 +37,7 @@ impl Compiler<'_> {
                     .map(|term| self.condition(name, term))
                     .collect::<Result<_, _>>()?;
                 let decisive = name == names::LOGICAL_OR;
-                Ok((Node::Logic { decisive, terms }, Type::Bool))
+                Ok((ExprNode::Logic { decisive, terms }, Type::Bool))
             }
             (names::CONDITIONAL, None, [condition, yes, no], _) => self.conditional(condition, yes, no),
             (names::INDEX | names::OPT_INDEX, None, [of, index], _) => self.index(of, index, name == names::OPT_INDEX),
@@ -51,7 +51,7 @@ impl Compiler<'_> {
         }
     }
 
-    pub(super) fn condition(&mut self, of: &str, expression: &IdedExpr) -> Result<Node, CompileError> {
+    pub(super) fn condition(&mut self, of: &str, expression: &IdedExpr) -> Result<ExprNode, CompileError> {
         match self.lower(expression)? {
             (node, Type::Bool | Type::Dyn) => Ok(node),
             _ => Err(CompileError::NoOverload(of.to_owned())),
@@ -62,7 +62,7 @@ impl Compiler<'_> {
         let condition = self.condition(names::CONDITIONAL, condition)?;
         let ((yes, one), (no, other)) = (self.lower(yes)?, self.lower(no)?);
         let of = if one == other { one } else { Type::Dyn };
-        Ok((Node::Conditional(Box::new([condition, yes, no])), of))
+        Ok((ExprNode::Conditional(Box::new([condition, yes, no])), of))
     }
 
     fn binary(&mut self, operator: Operator, left: &IdedExpr, right: &IdedExpr) -> Lowered {
@@ -97,7 +97,7 @@ impl Compiler<'_> {
             }
             _ => Bool,
         };
-        Ok((Node::Binary(operator, Box::new([left, right])), of))
+        Ok((ExprNode::Binary(operator, Box::new([left, right])), of))
     }
 
     fn index(&mut self, of: &IdedExpr, index: &IdedExpr, optional: bool) -> Lowered {
@@ -107,7 +107,7 @@ impl Compiler<'_> {
         let result = if optional || is_optional { item.optional() } else { item };
         let of = Box::new(of);
         let index = Box::new(self.node(index)?);
-        Ok((Node::Index { of, index, optional }, result))
+        Ok((ExprNode::Index { of, index, optional }, result))
     }
 
     fn or(&mut self, first: &IdedExpr, second: &IdedExpr, unwrap: bool) -> Lowered {
@@ -118,7 +118,7 @@ impl Compiler<'_> {
             Type::Dyn
         };
         let operands = Box::new([first, second]);
-        Ok((Node::Or { operands, unwrap }, of))
+        Ok((ExprNode::Or { operands, unwrap }, of))
     }
 
     /// Compiles `a.f(…)`: a function of the namespace `a`, a macro, or a function with the receiver `a`.
@@ -141,12 +141,12 @@ impl Compiler<'_> {
             }
             nodes.push(node);
         }
-        if let ("matches" | "find" | "findAll", Some(Node::Constant(constant))) = (name, nodes.get_mut(1))
+        if let ("matches" | "find" | "findAll", Some(ExprNode::Constant(constant))) = (name, nodes.get_mut(1))
             && let Constant::String(pattern) = constant
         {
             *constant =
                 Constant::Pattern(patterns::regex(pattern).map_err(|error| CompileError::Pattern(error.to_string()))?);
         }
-        Ok((Node::Call(name, nodes), result))
+        Ok((ExprNode::Call(name, nodes), result))
     }
 }

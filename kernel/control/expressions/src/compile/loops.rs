@@ -3,7 +3,7 @@
 use super::{Compiler, Lowered, without_optional};
 use crate::{
     CompileError, Type,
-    tree::{Fold, Loop, Node},
+    tree::{ExprNode, Fold, Loop},
 };
 use cel::{
     IdedExpr,
@@ -105,7 +105,7 @@ impl Compiler<'_> {
             filter,
             body,
         };
-        Ok((Node::Loop(Box::new(repeated)), result))
+        Ok((ExprNode::Loop(Box::new(repeated)), result))
     }
 }
 
