@@ -116,6 +116,7 @@ impl Controller for IngressEvents {
                 .into_iter()
                 .map(|ingress| ingress.key)
         };
+
         match key.resource.as_str() {
             CHECKS if key.name.is_empty() => {
                 for ingress in keys(Query::in_namespace(INGRESSES, &key.namespace)) {

@@ -56,12 +56,14 @@ fn write(term: &Term, layout: Option<(&str, &str)>, depth: usize, out: &mut Stri
             return Some(());
         }
     };
+
     let new_line = |depth: usize, out: &mut String| {
         if let Some((prefix, indent)) = layout {
             out.extend(["\n", prefix].into_iter().chain(std::iter::repeat_n(indent, depth)));
         }
         within(out.len(), MAX_BYTES)
     };
+
     out.push(open);
     for (index, (name, value)) in members.iter().enumerate() {
         out.extend((index > 0).then_some(','));

@@ -160,6 +160,7 @@ pub fn glob_match(args: &[Term]) -> Option<Term> {
             format!("[^{}]", escaped.collect::<Option<String>>()?)
         }
     };
+
     let mut regex = String::new();
     let mut braces = 0;
     let mut in_class = false;
@@ -178,6 +179,7 @@ pub fn glob_match(args: &[Term]) -> Option<Term> {
             _ => quote(&next.to_string()),
         };
         within(regex.len(), MAX_PATTERN_BYTES)?;
+
         match (next, in_class) {
             ('[' | ']', _) => in_class = next == '[',
             ('{', false) => braces += 1,
@@ -185,6 +187,7 @@ pub fn glob_match(args: &[Term]) -> Option<Term> {
             _ => {}
         }
     }
+
     matches(&format!("(?s)^{regex}$"), &args[2])
 }
 

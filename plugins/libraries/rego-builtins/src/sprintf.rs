@@ -53,12 +53,14 @@ pub fn sprintf(format: &str, arguments: &[Term]) -> String {
     let mut rest = format;
     let mut next = 0;
     let mut is_reordered = false;
+
     while let Some((text, after)) = rest.split_once('%') {
         out += text;
         rest = after;
         let directive = Directive::take(&mut rest);
         is_reordered |= directive.index.is_some();
         let position = directive.index.map_or(next, |index| index.wrapping_sub(1));
+
         let mut chars = rest.chars();
         match (chars.next(), arguments.get(position)) {
             (None, _) => out += "%!(NOVERB)",
@@ -74,6 +76,7 @@ pub fn sprintf(format: &str, arguments: &[Term]) -> String {
         rest = chars.as_str();
     }
     out += rest;
+
     if !is_reordered && next < arguments.len() {
         let extra = arguments[next..].iter().map(|one| Directive::default().with_type(one));
         out += &format!("%!(EXTRA {})", Vec::from_iter(extra).join(", "));

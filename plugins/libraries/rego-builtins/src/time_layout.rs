@@ -57,6 +57,7 @@ pub fn format(layout: &str, at: &Moment) -> String {
     let month = MONTHS[(at.month - 1).rem_euclid(12) as usize];
     let half_day_hour = (at.hour + 11) % 12 + 1;
     let day_of_year = at.days() - days_before(at.year, 1) + 1;
+
     let written = |part: &str| {
         let padded = |number: i64| format!("{number:00$}", part.len());
         match part {
@@ -108,6 +109,7 @@ pub fn parse(layout: &str, text: &str) -> Option<Moment> {
         ..Reader::default()
     };
     (reader.at.month, reader.at.day) = (1, 1);
+
     let parts = Vec::from_iter(parts(layout));
     let has_fraction = parts.iter().any(|part| leading_fraction(part).is_some());
     let mut before = "";
@@ -122,10 +124,12 @@ pub fn parse(layout: &str, text: &str) -> Option<Moment> {
         }
         before = part;
     }
+
     let Reader { rest, mut at, .. } = reader;
     if let Some(is_afternoon) = reader.is_afternoon.filter(|_| at.hour <= 12) {
         at.hour = at.hour % 12 + 12 * i64::from(is_afternoon);
     }
+
     let mut last_day = at.days_of_month();
     if let Some(day) = reader.day_of_year {
         (at.month, at.day, last_day) = (1, day, days_before(at.year + 1, 1) - days_before(at.year, 1));

@@ -41,6 +41,7 @@ pub fn unmarshal(args: &[Term]) -> Option<Term> {
                 .and_then(|(anchor, items)| Some((anchor, mapping(items)?)))?,
             _ => continue,
         };
+
         reader.remember(anchor, &value)?;
         match reader.open.last_mut() {
             Some((_, items)) => items.push(value),

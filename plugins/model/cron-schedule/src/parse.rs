@@ -98,6 +98,7 @@ impl FromStr for Schedule {
                 .map(Schedule::Interval)
                 .ok_or(ParseError::Interval);
         }
+
         let line = match text.trim() {
             "@yearly" | "@annually" => "0 0 1 1 *",
             "@monthly" => "0 0 1 * *",
@@ -112,6 +113,7 @@ impl FromStr for Schedule {
         let [minutes, hours, days, months, weekdays] = fields[..] else {
             return Err(ParseError::FieldCount(fields.len()));
         };
+
         let is_any = |list: &str| list.split(',').any(|range| matches!(range, "*" | "?" | "*/1" | "?/1"));
         let calendar = Calendar {
             minutes: MINUTE.parse(minutes)?,

@@ -120,6 +120,7 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
     if [FILTER, CLASS, NGINX_TIMEOUT].contains(&key) || needs_https(key, value) {
         return Meaning::Accepted;
     }
+
     // A misspelt key must not turn a login off.
     let has_other_domain = key
         .strip_suffix("/filter")
@@ -127,6 +128,7 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
     if has_other_domain || resembles(key, FILTER) {
         return Meaning::Restriction;
     }
+
     let Some(name) = name_of(key) else {
         return Meaning::Accepted;
     };
@@ -142,6 +144,7 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
         _ if has_any(name, ALLOW_LISTS) && admits_all(value) => return Meaning::Accepted,
         _ => has_any(name, ALLOW_LISTS) || has_any(name, RESTRICTIONS) || name.starts_with("headers."),
     };
+
     match (is_restriction, is_off(value)) {
         (true, false) => Meaning::Restriction,
         (false, _) if !key.starts_with("ingress.sampan.dev/") => Meaning::NoEffect,

@@ -145,6 +145,7 @@ impl Simulation {
             let pod = self.kernel.waiting(self.pods, &self.shapes[place]);
             pods.push(Pod { class: known, ..pod });
         }
+
         let (one, other) = (incremental.explain(&pods[0], 1000)?, fresh.explain(&pods[0], 1000)?);
         if one != other {
             return Err(format!(
@@ -152,6 +153,7 @@ impl Simulation {
                 pods[0]
             ));
         }
+
         let group = PodGroup {
             first: 1,
             count: 2,
@@ -162,6 +164,7 @@ impl Simulation {
         } else {
             Vec::new()
         };
+
         let mut left = &pods[..];
         while !left.is_empty() {
             let first = left.len() == pods.len();
@@ -177,6 +180,7 @@ impl Simulation {
                     left[0]
                 ));
             }
+
             let answered = said.nodes.len().clamp(1, left.len());
             let problems = self.kernel.apply(&left[..answered], &said, self.clock);
             if let Some(problem) = problems.into_iter().next() {
@@ -184,6 +188,7 @@ impl Simulation {
             }
             left = &left[answered..];
         }
+
         // The kernel does not carry out every binding.
         for pod in &pods {
             if self.rng.chance(10) {

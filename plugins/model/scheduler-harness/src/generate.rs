@@ -90,6 +90,7 @@ pub fn random_pod(rng: &mut Rng, nodes: u32) -> PodShape {
     if rng.chance(10) {
         shape.owner.clear();
     }
+
     if rng.chance(10) {
         shape = shape.node_selector(ZONE, rng.one(&ZONES));
     }
@@ -103,12 +104,14 @@ pub fn random_pod(rng: &mut Rng, nodes: u32) -> PodShape {
             ..TolerationShape::default()
         });
     }
+
     if rng.chance(3) {
         shape = shape.host_port(rng.one(&[80, 443]));
     }
     if rng.chance(3) {
         shape.extended.insert("example.com/gpu".to_owned(), 1);
     }
+
     if rng.chance(2) {
         shape = shape.pinned(&name(1 + rng.below(nodes as usize) as u32));
     }

@@ -255,6 +255,7 @@ impl Kernel {
             classes_gone: unsent.classes_gone.iter().copied().collect(),
             ..no_changes()
         };
+
         let (pods, nominees) = (unsent.pods.iter().copied(), unsent.nominations.iter().copied());
         for change in cluster_model::pod_changes(&self.pods, pods, &self.nominations, nominees) {
             match change {
@@ -279,6 +280,7 @@ impl Kernel {
         if !problems.is_empty() {
             return problems;
         }
+
         for (pod, node) in pods.iter().zip(&placement.nodes) {
             self.unsent.nominations.remove(&pod.id);
             self.nominations.remove(&pod.id);
@@ -302,6 +304,7 @@ impl Kernel {
                 }
             }
         }
+
         for unplaced in placement.unplaced.iter().filter(|unplaced| unplaced.nominated != 0) {
             let pod = &pods[unplaced.pod as usize];
             if let Err(problem) = check::room_made(self, pod, unplaced) {

@@ -132,6 +132,7 @@ impl Runner {
         let problems = self.kernel.apply(pods, placement, self.clock);
         let room = MOST_PROBLEMS.saturating_sub(self.report.problems.len());
         self.report.problems.extend(problems.into_iter().take(room));
+
         for (place, pod) in pods.iter().enumerate() {
             let node = placement.nodes.get(place).copied().unwrap_or(0);
             let name = self.kernel.name_of(node).unwrap_or("nowhere").to_owned();
@@ -141,6 +142,7 @@ impl Runner {
                 let _ = writeln!(self.report.answers, "pod {}: {name}", pod.id);
                 continue;
             }
+
             self.report.refused += 1;
             let unplaced = placement
                 .unplaced

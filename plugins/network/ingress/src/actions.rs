@@ -52,6 +52,7 @@ fn forward(ingress: &Parsed, rule: &Rule) -> Forward {
         (_, Some(Rewrite::Path(target))) if *target != rule.text => Some(PathRewrite::Captures(target.clone())),
         _ => None,
     };
+
     let cookie_path = match &rule.path {
         Path::Exact(path) | Path::Prefix(path) => path,
         Path::Regex(_) => "/",

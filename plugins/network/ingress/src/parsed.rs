@@ -207,6 +207,7 @@ impl Parsed {
             "ImplementationSpecific" => (prefix(), Kind::ImplementationSpecific),
             _ => return None,
         };
+
         let mut pool = self.pool(&written.backend);
         let stays_literal =
             literal_prefix(text) == text && (written.path_type == "Exact" || self.prefix_rewrite.is_some());
@@ -217,6 +218,7 @@ impl Parsed {
         } else if has_operators(&written.path_type, text) {
             kind = Kind::Pattern;
         }
+
         Some(Rule {
             host,
             text: text.to_owned(),

@@ -95,6 +95,7 @@ impl Controller for LoadBalancer {
         } else {
             self.wake_waiting(&mut plan, key, snapshot);
         }
+
         if *key == ingresses::service() {
             ingresses::wake(&mut plan, snapshot);
         }

@@ -77,6 +77,7 @@ pub fn scan(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Rule
             scan.refused.push((node.id, against))
         }
     }
+
     let spread = spread_scores(cluster, rules, &willing);
     for (node, spread) in willing.iter().zip(&spread) {
         let names = &cluster.mirror.names;
@@ -97,6 +98,7 @@ pub fn scan(cluster: &Cluster, scores: &Scores, weights: &[i64; 7], rules: &Rule
             total: 0,
         });
     }
+
     normalize(&mut scan.scored, &spread, weights, !rules.soft.is_empty());
     scan
 }

@@ -157,6 +157,7 @@ fn guest_plan(plan: Plan) -> types::Plan {
         },
         expect: (write.expect > 0).then_some(write.expect),
     };
+
     let event = |event: super::Event| types::Event {
         about: guest_key(&event.about),
         severity: if event.warning {
@@ -167,6 +168,7 @@ fn guest_plan(plan: Plan) -> types::Plan {
         reason: event.reason,
         message: event.message,
     };
+
     types::Plan {
         writes: plan.writes.into_iter().map(write).collect(),
         events: plan.events.into_iter().map(event).collect(),

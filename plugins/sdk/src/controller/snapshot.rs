@@ -305,6 +305,7 @@ impl Snapshot for FakeSnapshot {
                     .any(|owner| owner[OwnerReference::UID] == uid.as_str())
             })
         };
+
         let mut found: Vec<Object> = self
             .objects
             .iter()

@@ -117,9 +117,11 @@ pub fn place(policy: &mut impl SchedulePod, pods: &[Pod], groups: &[PodGroup]) -
         },
         known: Map::default(),
     };
+
     let mut groups: Vec<&PodGroup> = groups.iter().collect();
     groups.sort_unstable_by_key(|group| group.first);
     let mut groups = groups.into_iter().peekable();
+
     let mut place = 0;
     while place < pods.len() && (place == 0 || !policy.has_enough()) {
         let group = groups.next_if(|group| group.first as usize <= place);

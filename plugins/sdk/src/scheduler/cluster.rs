@@ -84,6 +84,7 @@ impl<C: EventHandler> Cluster<C> {
         if relabelled || self.counts.crowded() {
             self.start_anew();
         }
+
         for budget in changes.budgets {
             self.put_budget(budget);
         }
@@ -92,6 +93,7 @@ impl<C: EventHandler> Cluster<C> {
                 self.touch_disrupted(&budget);
             }
         }
+
         for class in changes.classes {
             self.put_class(class)?;
         }
@@ -101,6 +103,7 @@ impl<C: EventHandler> Cluster<C> {
         for node in changes.nodes {
             self.put_node(node)?;
         }
+
         for pod in changes.released {
             self.release(pod);
         }
@@ -110,6 +113,7 @@ impl<C: EventHandler> Cluster<C> {
         for pod in changes.ending {
             self.set_ending(pod, true);
         }
+
         for nomination in changes.nominated {
             self.check_nomination(&nomination)?;
             self.mirror.nominate(nomination);
@@ -117,6 +121,7 @@ impl<C: EventHandler> Cluster<C> {
         for pod in changes.nominated_no_more {
             self.mirror.drop_nomination(pod);
         }
+
         changes
             .classes_gone
             .into_iter()
@@ -133,6 +138,7 @@ impl<C: EventHandler> Cluster<C> {
         if id == 0 || id >= CLASSES {
             return Err(format!("class {id}: numbers go from 1 to {}", CLASSES - 1));
         }
+
         // The pods of the class are removed and added again with the new properties.
         let pods = self
             .mirror
@@ -142,17 +148,20 @@ impl<C: EventHandler> Cluster<C> {
         let known = |pod: &u32| self.mirror.pod(*pod).map(|slot| (*pod, *slot));
         let pods: Vec<_> = pods.iter().filter_map(known).collect();
         pods.iter().for_each(|(pod, _)| self.release(*pod));
+
         self.counts.class_removed(id);
         self.mirror.put_class(Class::new(said));
         if let Some(class) = self.mirror.class(id) {
             self.counts.class_added(&self.mirror, class);
         }
+
         for (pod, slot) in pods {
             self.bind(pod, slot.node, id, slot.start);
             if slot.ending {
                 self.set_ending(pod, true);
             }
         }
+
         let awaited = self
             .mirror
             .nominations

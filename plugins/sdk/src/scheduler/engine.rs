@@ -248,6 +248,7 @@ impl<S: Scheduler> Engine<S> {
                 }
             }
         }
+
         fit.sort_unstable();
         let kept = fit.iter().any(|(_, node)| *node == nominated);
         let best = if kept {
@@ -255,8 +256,10 @@ impl<S: Scheduler> Engine<S> {
         } else {
             fit.first().map(|(_, node)| *node)
         };
+
         let all = refused.iter().flat_map(|(_, rules)| rules).map(|rule| (*rule, 1));
         let refusal = refusal(mirror.node_count(), all.collect());
+
         let verdict = |node: u32, against: Vec<Rule>, total: i64| Verdict {
             node,
             against,

@@ -76,15 +76,18 @@ pub fn conformance_with<D: Driver>(config: &crate::Value, parameters: &[(&str, &
         driver
     };
     errors(&start(), &request(1 << 30, parameters));
+
     let requests = requests(parameters);
     let alone = |request| lifecycle::answers(request, &|call| call(&start()));
     let expected: Vec<_> = requests.iter().map(alone).collect();
+
     for (request, expected) in requests.iter().zip(&expected) {
         let driver = start();
         let repeated = lifecycle::answers(request, &|call| {
             (0..10).for_each(|_| call(&driver));
         });
         assert_eq!(repeated, *expected, "a repeated call has another answer");
+
         for crash in 0..expected.len() {
             let state = RefCell::new((0, start()));
             let answers = lifecycle::answers(request, &|call| {
@@ -98,6 +101,7 @@ pub fn conformance_with<D: Driver>(config: &crate::Value, parameters: &[(&str, &
             assert_eq!(answers, *expected, "a crash before call {crash} changes an answer");
         }
     }
+
     std::thread::scope(|scope| {
         for other in requests.iter().step_by(requests.len() / 4) {
             let start = &start;

@@ -21,6 +21,7 @@ impl Reconciliation<'_> {
         if claim.phase() == "Pending" {
             return self.find_volume(claim);
         }
+
         let name = &claim.spec.volume_name;
         match self.get_volume(name) {
             Some(volume) if volume.spec.claim_uid() == claim.uid() && claim.phase() == "Bound" => {

@@ -109,6 +109,7 @@ impl Reconciliation<'_> {
         if data.is_empty() {
             return None;
         }
+
         let source = format!("metadata.annotations.{SOURCE}");
         let all = [VOLUMES, SNAPSHOTS].into_iter().flat_map(|resource| {
             self.state
@@ -116,6 +117,7 @@ impl Reconciliation<'_> {
         });
         let mut copies =
             all.filter(|copy| !PersistentVolumeStatus::new(copy.status()).data().is_set() && !copy.is_deleting());
+
         copies.find_map(|copy| {
             let node = self.get("nodes", node_of(&copy)?)?;
             let advice = if node.has_condition("Ready", "True") {

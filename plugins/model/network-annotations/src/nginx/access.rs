@@ -89,6 +89,7 @@ impl Access {
                 );
             }
         }
+
         let [allowed, former] = ALLOW_LISTS.map(|name| reader.restriction(name, allowed_ranges));
         if allowed.is_some() && former.is_some() && allowed != former {
             reader.close(
@@ -96,6 +97,7 @@ impl Access {
                 "it differs from allowlist-source-range: remove one",
             );
         }
+
         let access = Access {
             allowed: allowed.or(former),
             denied: reader
@@ -108,6 +110,7 @@ impl Access {
             clients: ClientCertificates::read(reader),
             passthrough: reader.restriction("ssl-passthrough", values::boolean) == Some(true),
         };
+
         let has_login = access.basic.is_some() || access.external.is_some() || access.clients.is_some();
         if access.passthrough && (has_login || reader.has_filter()) {
             reader.close("ssl-passthrough", "it would bypass the login or the filter: remove one");

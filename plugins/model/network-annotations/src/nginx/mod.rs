@@ -91,6 +91,7 @@ impl Settings {
     pub fn read<'a>(annotations: impl Iterator<Item = (&'a str, &'a str)>, rules: &'a Rules<'a>) -> Self {
         let reader = &mut Reader::new(annotations, rules);
         reader.limit_size(MAX_BYTES / (1 + rules.hosts.len() + rules.paths));
+
         let rewrite = reader.option("rewrite-target", Rewrite::parse);
         let mut settings = Settings {
             access: Access::read(reader),
@@ -110,6 +111,7 @@ impl Settings {
             canary: Canary::read(reader),
             problems: Vec::new(),
         };
+
         settings.problems = reader.finish();
         if settings.canary.is_some() {
             for problem in settings.problems.iter_mut().filter(|problem| problem.closes) {

@@ -201,6 +201,7 @@ impl Affinity {
         reader.option("affinity-mode", |text| one_of(text, &[("persistent", ())]));
         reader.option("affinity-canary-behavior", |text| one_of(text, &[("sticky", ())]));
         reader.option("session-cookie-change-on-failure", |text| one_of(text, &[("true", ())]));
+
         let [max_age, expires] =
             ["session-cookie-max-age", "session-cookie-expires"].map(|name| reader.option(name, values::number));
         let same_site = reader.option("session-cookie-samesite", |text| {
@@ -217,6 +218,7 @@ impl Affinity {
             is_secure.then(|| "Secure".to_owned()),
             Some("HttpOnly".to_owned()),
         ];
+
         Some(Affinity {
             cookie: reader
                 .option("session-cookie-name", values::token)

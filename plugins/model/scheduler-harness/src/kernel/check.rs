@@ -117,6 +117,7 @@ fn short(kernel: &Kernel, node: &Node, class: &PodClass) -> Option<String> {
     if there.len() as u32 >= node.pods {
         return Some("room for pods".to_owned());
     }
+
     let sums = |amounts: &dyn Fn(&PodClass) -> Vec<(String, u64)>| {
         let mut sums: BTreeMap<String, u64> = BTreeMap::new();
         for (what, amount) in there.iter().flat_map(|class| amounts(class)) {
@@ -134,6 +135,7 @@ fn short(kernel: &Kernel, node: &Node, class: &PodClass) -> Option<String> {
         all.extend(extended.map(|amount| (kernel.text(amount.name).to_owned(), amount.amount)));
         all
     };
+
     let mut has: BTreeMap<String, u64> = BTreeMap::from([
         ("cpu".to_owned(), node.allocatable.milli_cpu),
         ("memory".to_owned(), node.allocatable.memory),
@@ -141,11 +143,13 @@ fn short(kernel: &Kernel, node: &Node, class: &PodClass) -> Option<String> {
     ]);
     let extended = node.extended.iter();
     has.extend(extended.map(|amount| (kernel.text(amount.name).to_owned(), amount.amount)));
+
     let used = sums(&amounts);
     let of = |sums: &BTreeMap<String, u64>, what: &str| sums.get(what).copied().unwrap_or(0);
     let asked = amounts(class)
         .into_iter()
         .find(|(what, asked)| *asked > 0 && of(&used, what) + asked > of(&has, what));
+
     let port = |port: &&HostPort| there.iter().any(|class| class.ports.contains(port));
     let ports = class
         .ports

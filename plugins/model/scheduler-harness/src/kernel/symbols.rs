@@ -107,6 +107,7 @@ impl SymbolTable {
                 values: values.iter().map(|value| self.symbol(value)).collect(),
             })
             .collect();
+
         let or = |amount: u64, least: u64| if amount == 0 { least } else { amount };
         PodClass {
             id: 0,

@@ -68,6 +68,7 @@ impl Objects<'_> {
         {
             return None;
         }
+
         let merged = listeners::merge(Parent::get(gateway, self)?, self);
         let mut entries = Vec::new();
         for one in merged.into_iter().flat_map(|(_, listeners)| listeners) {
@@ -75,6 +76,7 @@ impl Objects<'_> {
             let (Some(port), Some((protocol, name))) = (port, one.binding) else {
                 continue;
             };
+
             let listener = format!("{}/{}", name_of(gateway), listeners::port_name(one.port));
             entries.push(Entry::Listener(Listener {
                 name: listener.clone(),

@@ -175,11 +175,13 @@ impl EventHandler for Counts {
         if self.shares.len() <= place {
             self.shares.resize_with(place + 1, Share::default);
         }
+
         let carried: Vec<(u32, i32)> = self
             .term_weights
             .of(class)
             .map(|(what, amount)| (self.carried.number(what), amount))
             .collect();
+
         let mut counters = self.general.clone();
         let groups = Vec::from_iter(Attribute::of(class).map(|attribute| (class.said.namespace, attribute)));
         for key in &groups {
@@ -187,6 +189,7 @@ impl EventHandler for Counts {
             group.classes.insert(class.said.id);
             counters.extend(&group.counters);
         }
+
         let mut of_carried: Vec<u32> = carried
             .iter()
             .filter_map(|(what, _)| self.of_carried.get(what))
@@ -196,6 +199,7 @@ impl EventHandler for Counts {
         of_carried.sort_unstable();
         of_carried.dedup();
         counters.extend(of_carried);
+
         self.shares[place] = Share {
             adds: Vec::new(),
             carries: carried,

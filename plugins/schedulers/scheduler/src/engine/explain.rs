@@ -16,6 +16,7 @@ impl Engine {
                 verdicts: Vec::new(),
             };
         };
+
         // The pod's own nomination must not count against it.
         let nomination = self.cluster.mirror.drop_nomination(pod.id);
         let nominated = nomination.as_ref().map_or(0, |nomination| nomination.node);
@@ -24,6 +25,7 @@ impl Engine {
         if let Some(nomination) = nomination {
             self.cluster.mirror.nominate(nomination);
         }
+
         scan.scored
             .sort_unstable_by_key(|scored| (-scored.total, scored.pods, scored.node));
         let scored = scan.scored.iter().map(|scored| self.verdict(scored));

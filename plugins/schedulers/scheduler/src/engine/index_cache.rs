@@ -96,6 +96,7 @@ impl IndexCache {
         if let Some(asked) = &self.asked[place] {
             return Rc::clone(asked);
         }
+
         let layout = Rc::new(Layout::of(&rules, &context.cluster.counts));
         let base = (rules.base(), layout.both_keys());
         let base_rules = Rc::new(base.0.clone());
@@ -108,6 +109,7 @@ impl IndexCache {
             self.indexes.push(None);
             self.indexes.len() - 1
         });
+
         let asked = Rc::new(Asked {
             base_layout: Rc::new(layout.base()),
             question: Question { rules, layout },

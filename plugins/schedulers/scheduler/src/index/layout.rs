@@ -70,6 +70,7 @@ impl Layout {
             local_keys: sorted(local.into_iter().chain(hosts)),
             ..Layout::default()
         };
+
         layout.place_spread(rules);
         for near in &rules.affinity {
             let counter = near.counter;
@@ -79,6 +80,7 @@ impl Layout {
         }
         layout.anti_affinity = layout.any_of(&rules.anti_affinity);
         layout.existing = layout.any_of(&rules.existing);
+
         let (shared, own): (Vec<Pull>, Vec<Pull>) = rules
             .pulls
             .iter()

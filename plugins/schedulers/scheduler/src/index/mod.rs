@@ -117,6 +117,7 @@ impl Index {
             ranking: None,
             used: 0,
         };
+
         if index.layout.is_base() {
             mirror.nodes().for_each(|node| index.update_node(context, node, true));
         } else {
@@ -134,6 +135,7 @@ impl Index {
         if self.seen == mirror.journal.end() {
             return 0;
         }
+
         let base = self.layout.is_base();
         let most = if base {
             mirror.node_count()
@@ -150,6 +152,7 @@ impl Index {
             (self.used, self.ranking) = (used, ranking);
             return self.slots.size();
         };
+
         let looked_at = touched.len();
         let layout = Rc::clone(&self.layout);
         for Touched { node: id, shape } in touched {
@@ -159,6 +162,7 @@ impl Index {
             }
         }
         self.seen = mirror.journal.end();
+
         if self.entries > 4 * self.slots.size() + 64 {
             self.compact();
         }

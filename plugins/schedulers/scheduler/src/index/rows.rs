@@ -119,6 +119,7 @@ impl Index {
         let layout = &question.layout;
         let parts = &self.bases[row.base as usize].parts;
         let locals = &scratch.locals[row.locals..];
+
         for ((hard, at), least) in rules.hard.iter().zip(&layout.hard).zip(&scratch.least) {
             let there = match read(*at, hard.counter, locals, parts, counts) {
                 MISSING => return Some(Rule::SpreadLabel),
@@ -128,6 +129,7 @@ impl Index {
                 return Some(Rule::Spread);
             }
         }
+
         if !rules.affinity.is_empty() {
             let reads = rules.affinity.iter().zip(&layout.affinity);
             let lowest = reads
@@ -138,6 +140,7 @@ impl Index {
                 return Some(Rule::Affinity);
             }
         }
+
         let any = |(shared, own): &(Vec<(usize, u32)>, Option<usize>)| {
             let at_part = |(position, counter): &(usize, u32)| counts.get(*counter).at(parts[*position]) > 0;
             own.is_some_and(|own| locals[own] > 0) || shared.iter().any(at_part)

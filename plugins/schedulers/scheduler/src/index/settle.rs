@@ -62,6 +62,7 @@ impl Index {
             },
             against,
         };
+
         // Consecutive nodes are often equivalent.
         let last = self.last_base as usize;
         if self.bases.get(last) == Some(&base) {
@@ -71,6 +72,7 @@ impl Index {
             self.last_base = *id;
             return *id;
         }
+
         let id = self.bases.len() as u32;
         self.last_base = id;
         self.base_ids.insert(base.clone(), id);
@@ -104,12 +106,14 @@ impl Index {
             self.plain[base_id as usize] = cell;
             return (cell, 0);
         }
+
         let rules = self.rules.clone();
         if !self.has_room(context, node) {
             let mut altered = Altered::new(context.cluster, node);
             expect_awaited(&mut altered, rules.priority);
             return (self.closed_cell(altered.against(&rules)), 0);
         }
+
         let demand = &rules.demand;
         let room = &node.room;
         let names = &context.cluster.mirror.names;

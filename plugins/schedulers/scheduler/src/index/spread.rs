@@ -13,6 +13,7 @@ impl Index {
         let constraints = rules.soft.len();
         let Scratch { room, locals, .. } = scratch;
         room.start(constraints);
+
         let mut nodes = 0;
         for row in rows.iter_mut() {
             let first = room.counts.len();
@@ -32,10 +33,12 @@ impl Index {
                 }
             }
         }
+
         room.weights.clear();
         for (soft, size) in rules.soft.iter().zip(&room.sizes) {
             room.weights.push(ln(if soft.by_host { nodes } else { *size } + 2));
         }
+
         let scored = rows.iter_mut().filter(|row| row.spread.is_some());
         for (row, counted) in scored.zip(room.counts.chunks(constraints)) {
             let mut sum = 0.0;

@@ -42,6 +42,7 @@ impl Compiler<'_> {
         let mut preferred = said.preferred_nodes.clone();
         preferred.retain(|preferred| preferred.weight != 0);
         let (hard, soft, all_labels) = self.spread(class);
+
         let wanted: Vec<Term> = said.affinity.iter().map(|term| class.term(term)).collect();
         let unwanted: Vec<Term> = said.anti_affinity.iter().map(|term| class.term(term)).collect();
         let matches_itself = |term: &Term| term.who.matches(class, &self.cluster.mirror);
@@ -53,6 +54,7 @@ impl Compiler<'_> {
             .map(|term| self.near(Subject::Pods(all.clone()), term.key))
             .collect();
         let anti_affinity = unwanted.iter().map(|term| self.near_to(term)).collect();
+
         let (existing, pulls) = self.pulls(class);
         let rules = Rules {
             priority: said.priority,
@@ -118,6 +120,7 @@ impl Compiler<'_> {
                 pulls.push(Pull { near, weight: 1 });
             }
         }
+
         let preferred_terms = &class.said.preferred_affinity;
         let preferred_anti_terms = &class.said.preferred_anti_affinity;
         let mut weighted = |preferred: &PreferredPod, sign: i32| Pull {
@@ -126,6 +129,7 @@ impl Compiler<'_> {
         };
         pulls.extend(preferred_terms.iter().map(|preferred| weighted(preferred, 1)));
         pulls.extend(preferred_anti_terms.iter().map(|preferred| weighted(preferred, -1)));
+
         let mut merged: Map<u32, usize> = Map::default();
         let mut all: Vec<Pull> = Vec::new();
         for pull in pulls {
@@ -154,6 +158,7 @@ impl Compiler<'_> {
             self.default_spread(class)
         };
         let all_labels = own || !self.system;
+
         let of = |kind: Unsatisfiable| {
             constraints
                 .iter()
@@ -166,6 +171,7 @@ impl Compiler<'_> {
             .map(|(constraint, _)| constraint.topology_key)
             .collect();
         let soft_keys = if all_labels { soft_keys } else { Vec::new() };
+
         let hard = of(Unsatisfiable::DoNotSchedule)
             .map(|(constraint, subject)| self.hard(class, constraint, subject, &hard_keys))
             .collect();
@@ -190,6 +196,7 @@ impl Compiler<'_> {
                 owner,
             },
         };
+
         let constraint = |default: &DefaultConstraint| SpreadConstraint {
             max_skew: default.max_skew,
             topology_key: self.cluster.mirror.names.symbol(&default.topology_key),

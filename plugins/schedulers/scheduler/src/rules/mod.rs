@@ -192,6 +192,7 @@ impl RuleCache {
             (compiled.seen, compiled.carried) = (seen, carried);
             return compiled.rules;
         }
+
         let rules = compiler.compile(class);
         let id = match self.ids.get(&rules) {
             Some(id) => *id,
@@ -203,6 +204,7 @@ impl RuleCache {
                 id
             }
         };
+
         if self.of_class.len() <= place {
             self.of_class.resize(place + 1, None);
         }

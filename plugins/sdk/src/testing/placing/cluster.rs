@@ -94,6 +94,7 @@ impl<P: Policy> Cluster<P> {
             let told = self.kernel.sync(&mut self.subject);
             told.unwrap_or_else(|error| panic!("sync failed: {error}"));
         }
+
         let group = PodGroup { first: 0, count, least };
         let groups: &[PodGroup] = if least > 0 { &[group] } else { &[] };
         let mut said = Vec::new();
@@ -105,9 +106,11 @@ impl<P: Policy> Cluster<P> {
                 .unwrap_or_else(|error| panic!("{error}"));
             let wrong = check_form(asked, &placement);
             assert!(wrong.is_empty(), "{wrong:?}");
+
             let answered = &asked[..placement.nodes.len()];
             let wrong = self.kernel.apply(answered, &placement, 1);
             assert!(wrong.is_empty(), "the answer is invalid: {wrong:?}");
+
             for (place, node) in (0..).zip(&placement.nodes) {
                 let unplaced = placement.unplaced.iter().find(|unplaced| unplaced.pod == place);
                 said.push(match (self.kernel.name_of(*node), unplaced) {
