@@ -79,7 +79,8 @@ const FUNCTIONS: &[(&str, usize, Function)] = &[
 
 /// The names and the numbers of arguments. A component that only compiles Rego reads these, and so links none of the functions.
 static SIGNATURES: [(&str, usize); FUNCTIONS.len()] = {
-    let (mut all, mut row) = ([("", 0); FUNCTIONS.len()], 0);
+    let mut all = [("", 0); FUNCTIONS.len()];
+    let mut row = 0;
     while row < all.len() {
         all[row] = (FUNCTIONS[row].0, FUNCTIONS[row].1);
         row += 1;

@@ -113,7 +113,8 @@ impl Simulation {
         let place = self.rng.below(self.shapes.len());
         let class = self.kernel.class(&self.shapes[place]);
         let node = self.rng.one(&nodes);
-        let (start, ending) = (self.clock, self.rng.chance(10));
+        let start = self.clock;
+        let ending = self.rng.chance(10);
         let placed = Placed {
             node,
             class,
@@ -146,7 +147,8 @@ impl Simulation {
             pods.push(Pod { class: known, ..pod });
         }
 
-        let (one, other) = (incremental.explain(&pods[0], 1000)?, fresh.explain(&pods[0], 1000)?);
+        let one = incremental.explain(&pods[0], 1000)?;
+        let other = fresh.explain(&pods[0], 1000)?;
         if one != other {
             return Err(format!(
                 "explain of {:?}: {one:?} by changes, {other:?} by full sync",
@@ -169,12 +171,14 @@ impl Simulation {
         while !left.is_empty() {
             let first = left.len() == pods.len();
             let groups = if first { &groups[..] } else { &[] };
-            let (said, anew) = (incremental.place(left, groups)?, fresh.place(left, groups)?);
+            let said = incremental.place(left, groups)?;
+            let anew = fresh.place(left, groups)?;
             if said != anew {
                 return Err(format!("place of {left:?}: {said:?} by changes, {anew:?} by full sync"));
             }
             if first && said.nodes.first() != Some(&one.node) {
-                let (placed, explained) = (said.nodes.first(), one.node);
+                let placed = said.nodes.first();
+                let explained = one.node;
                 return Err(format!(
                     "{:?} is placed on {placed:?}, but explain returned {explained}",
                     left[0]

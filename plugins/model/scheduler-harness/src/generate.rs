@@ -11,7 +11,8 @@ impl Trace {
     pub fn generate(seed: u64, nodes: u32, pods: u32) -> Self {
         let mut rng = Rng::new(seed);
         let mut steps: Vec<Step> = (1..=nodes).map(|id| Step::Node(random_node(&mut rng, id))).collect();
-        let (mut came, mut last_node) = (0, nodes);
+        let mut came = 0;
+        let mut last_node = nodes;
         let mut alive: Vec<u32> = Vec::new();
         while came < pods {
             let count = (1 + rng.below(40) as u32).min(pods - came);

@@ -142,7 +142,8 @@ impl Kernel {
 
     /// Nominates a pod to a node.
     pub fn nominate(&mut self, pod: &Pod, node: u32) {
-        let (pod, class) = (pod.id, pod.class);
+        let class = pod.class;
+        let pod = pod.id;
         self.nominations.insert(pod, Nomination { pod, node, class });
         self.unsent.nominations.insert(pod);
     }
@@ -224,7 +225,9 @@ impl Kernel {
     /// Brings a policy from `base` to the current revision, in as many calls as necessary.
     fn send(&self, subject: &mut impl Subject, base: u64, unsent: &Unsent) -> Result<(), String> {
         let chunks = chunks::split(self.changes(unsent));
-        let (before, count, mut base) = (self.revision.saturating_sub(STEP), chunks.len() as u64, base);
+        let before = self.revision.saturating_sub(STEP);
+        let count = chunks.len() as u64;
+        let mut base = base;
         for (number, chunk) in (1..).zip(chunks) {
             let next = if number == count {
                 self.revision
@@ -256,7 +259,8 @@ impl Kernel {
             ..no_changes()
         };
 
-        let (pods, nominees) = (unsent.pods.iter().copied(), unsent.nominations.iter().copied());
+        let pods = unsent.pods.iter().copied();
+        let nominees = unsent.nominations.iter().copied();
         for change in cluster_model::pod_changes(&self.pods, pods, &self.nominations, nominees) {
             match change {
                 PodChange::Released(pod) => changes.released.push(pod),
@@ -312,8 +316,12 @@ impl Kernel {
                 continue;
             }
             unplaced.victims.iter().for_each(|victim| self.end(*victim));
-            let (pod, node, class) = (pod.id, unplaced.nominated, pod.class);
-            cluster_model::preempt(&mut self.nominations, pod, Nomination { pod, node, class }, |one| {
+            let nomination = Nomination {
+                pod: pod.id,
+                node: unplaced.nominated,
+                class: pod.class,
+            };
+            cluster_model::preempt(&mut self.nominations, pod.id, nomination, |one| {
                 (one.node, self.classes.get(&one.class).map_or(0, |class| class.priority))
             });
         }

@@ -165,7 +165,8 @@ impl Runner {
 
     fn finish(mut self) -> Report {
         let percent = |used: u64, all: u64| (used * 100).checked_div(all).unwrap_or(0);
-        let (mut cpu, mut memory) = ((0, 0), (0, 0));
+        let mut cpu = (0, 0);
+        let mut memory = (0, 0);
         for node in self.kernel.nodes.values() {
             let classes = self
                 .kernel

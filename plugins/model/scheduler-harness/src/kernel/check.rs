@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 /// Checks the form of an answer, and returns its problems.
 pub fn form(pods: &[Pod], placement: &Placement) -> Vec<String> {
-    let (asked, answered) = (pods.len(), placement.nodes.len());
+    let asked = pods.len();
+    let answered = placement.nodes.len();
     if answered == 0 || answered > asked {
         return vec![format!("{answered} answers for {asked} pods")];
     }

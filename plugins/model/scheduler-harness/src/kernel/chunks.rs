@@ -6,7 +6,9 @@ const MOST_CHANGES: usize = 16_384;
 
 /// Splits changes into as many calls as necessary, in the same order.
 pub fn split(all: Changes) -> Vec<Changes> {
-    let (mut done, mut chunk, mut room) = (Vec::new(), no_changes(), MOST_CHANGES);
+    let mut done = Vec::new();
+    let mut chunk = no_changes();
+    let mut room = MOST_CHANGES;
     macro_rules! deal_out {
         ($($kind:ident)*) => {$(
             for change in all.$kind {

@@ -57,15 +57,8 @@ impl Objects<'_> {
 
     fn listeners(&self, gateway: &ObjectKey) -> Option<Vec<Entry>> {
         let service = parents::service_of(gateway);
-        if self
-            .view
-            .services
-            .get(&name_of(&service))?
-            .metadata
-            .annotations
-            .get(PROXY)?
-            != PROXY_GATEWAY
-        {
+        let annotations = &self.view.services.get(&name_of(&service))?.metadata.annotations;
+        if annotations.get(PROXY)? != PROXY_GATEWAY {
             return None;
         }
 

@@ -93,7 +93,8 @@ impl Scores {
 
     /// Returns the `NodeResourcesBalancedAllocation` score; 100 if all resources are used equally.
     pub fn balance(&self, demand: &Demand, room: &NodeResources, names: &Names) -> i64 {
-        let (mut fractions, mut asks) = ([0.0_f64; MAX_BALANCED], false);
+        let mut fractions = [0.0_f64; MAX_BALANCED];
+        let mut asks = false;
         let mut count = 0;
         for weighed in self.balanced.iter().take(fractions.len()) {
             let (asked, used, all) = amounts(&weighed.what, demand, room, names);
