@@ -117,6 +117,7 @@ fn check_name(name: &str, of: &str) -> Result<()> {
         starts && all && !name.ends_with('-') && name.len() <= 63,
         "invalid {of} name \"{name}\": must be at most 63 lower-case letters, digits and '-', starting with a letter"
     );
+
     // Crates of the SDK, and names that a library cannot have.
     if [
         "sampan-sdk",
@@ -158,6 +159,7 @@ fn copied_files(name: &str, from: &str) -> Result<Vec<Source>> {
         sampan_builtin::declared(name).is_none(),
         "a built-in plugin has the name \"{name}\": choose another, as in my-{name}"
     );
+
     let grants = String::from_iter(builtin.grants.iter().map(|grant| format!(" --grant {grant}")));
     let loading = loading(
         builtin.world,
@@ -165,6 +167,7 @@ fn copied_files(name: &str, from: &str) -> Result<Vec<Source>> {
         None,
         Some(&format!("{}{grants}", builtin.slot)),
     );
+
     let mut files = Vec::new();
     for (path, text) in templates::of_language(Language::Rust) {
         match path {

@@ -88,6 +88,7 @@ impl Chain<'_> {
         if completes_pod {
             new_pods::complete(request, next, self.state);
         }
+
         let mut review = Review::new(&self.admission.converters, self.state, request, Some(next.to_object()));
         // An invalid object goes on, since a mutation may supply what it lacks.
         self.mutate(&mut review).await?;
@@ -113,6 +114,7 @@ impl Chain<'_> {
             }
             _ => checked?,
         }
+
         let lacks_name = next.metadata.name.is_empty();
         if lacks_name {
             next.metadata.name = generated_name(&next.metadata.generate_name);
@@ -120,6 +122,7 @@ impl Chain<'_> {
         if is_changed || lacks_name {
             review.set_object(next.to_object());
         }
+
         self.validate(&mut review).await?;
         Ok(review.warnings)
     }

@@ -160,6 +160,7 @@ impl ConfigurationCache {
             ),
             resources: HashSet::new(),
         };
+
         let resources = read
             .webhooks()
             .map(|webhook| &webhook.matcher)

@@ -128,12 +128,14 @@ async fn mutate(
                     .map(Some)
             })
         });
+
         let next = match change? {
             None => return Ok(false),
             Some(patch) if mutation.is_json_patch => with_patch(&view.object, &patch)?,
             Some(part) => Some(kinds::merged(review.state, review.request.key, &view.object, part)?),
         };
         drop(view);
+
         if let Some(next) = next {
             review.change(&next, version.is_some()).await?;
         }

@@ -184,12 +184,14 @@ impl Chain<'_> {
         // The number of pods to review next. It starts low, and falls to 0 when all have been refused, so that a webhook that
         // hangs costs one timeout and one connection.
         let mut concurrent = 1;
+
         while let Some(first) = rest.next() {
             let is_pod = creates_or_deletes_pod(&first);
             // Pods with names of their own may differ, so each gets its review.
             if is_pod && concurrent == 0 && first.key.name.is_empty() {
                 continue;
             }
+
             // A refused deletion says nothing about the pods that follow.
             let least = usize::from(new_pod(&first).is_none());
             let mut batch = vec![first];
@@ -199,6 +201,7 @@ impl Chain<'_> {
             {
                 batch.push(next);
             }
+
             let may_drop = is_pod && drops_pods && !batch.iter().any(|write| follows_patch(write, writes));
             let mut reviews = Vec::new();
             for write in batch {
@@ -208,6 +211,7 @@ impl Chain<'_> {
                 );
             }
             let results = futures::future::join_all(reviews).await;
+
             let before = writes.len();
             for result in results {
                 match result {
@@ -219,6 +223,7 @@ impl Chain<'_> {
                     Err(error) => return Err(error),
                 }
             }
+
             if is_pod {
                 concurrent = (2 * (writes.len() - before)).clamp(least, MAX_CONCURRENT);
             }

@@ -72,6 +72,7 @@ impl PluginAudit {
             .list(&selection)
             .filter(is_reviewed)
             .partition(|(key, _)| may_get(caller, key, &state));
+
         PluginAudit {
             progress: Some(PluginAuditPiece {
                 revision: state.revision(),
@@ -121,6 +122,7 @@ impl PluginAudit {
             new_pods::complete(&request, &mut document, &self.state);
         }
         let mut review = Review::new(&self.converters, &self.state, &request, Some(document.into_object())).untimed();
+
         let instance = self
             .instance
             .take()
@@ -132,6 +134,7 @@ impl PluginAudit {
                 ..context(&self.name, &self.plugin, review)?
             })
         };
+
         let mut given = input(&review);
         if self.is_pod_security {
             let Some(labels) = pod_security::labels_for(&mut review) else {

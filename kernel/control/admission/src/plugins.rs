@@ -152,6 +152,7 @@ async fn call_plugins(
         None if awaits_plugins(request, state) => plugins.loaded().await?,
         None => return Ok(()),
     };
+
     let slots: Vec<_> = slots
         .iter()
         .filter(|slot| slot_wants(slot, call, request, state))
@@ -159,6 +160,7 @@ async fn call_plugins(
     if slots.is_empty() {
         return Ok(());
     }
+
     let _turn = plugins.turn().await;
     let mut given = input(review);
     for slot in slots {
@@ -169,6 +171,7 @@ async fn call_plugins(
             let why = format!("admission plugin {name:?} denied the request: {why}");
             return Err(request.forbidden(Reason::Forbidden, review.name(), &why));
         }
+
         if let Some(json) = answer.object {
             change(review, &json).map_err(|error| failure(name, &error.to_string()))?;
             given = input(review);

@@ -180,6 +180,7 @@ impl Binding {
     pub fn compile(binding: &Object, causes: &mut Causes) -> Self {
         let mut spec: BindingSpec = causes.field(binding, "spec");
         causes.require(!spec.policy_name.is_empty(), "spec.policyName", "required");
+
         if binding.kind.starts_with("Validating") {
             let field = "spec.validationActions";
             let actions = &spec.validation_actions;
@@ -194,6 +195,7 @@ impl Binding {
                 .iter()
                 .for_each(|action| causes.one_of(field, action, &["Audit", "Deny", "Warn"]));
         }
+
         let params = spec.param_ref.map(|reference| {
             causes.require(
                 reference.name.is_empty() == reference.selector.is_some(),
@@ -211,6 +213,7 @@ impl Binding {
             );
             (reference, selector)
         });
+
         if spec.match_resources.resource_rules.is_empty() {
             spec.match_resources.resource_rules.push(Rule::everything());
         }
@@ -273,11 +276,13 @@ impl<B: Body> BoundPolicy<B> {
         else {
             return Ok(vec![Value::Null]);
         };
+
         let unknown = || {
             let message = format!("failed to find resource referenced by paramKind: '{api_version}, Kind={kind}'");
             StepError::Invalid(message)
         };
         let (resource, is_namespaced) = kinds::resource_of(review.state, api_version, kind).ok_or_else(unknown)?;
+
         let namespace = match (
             is_namespaced,
             reference.namespace.as_str(),
@@ -294,6 +299,7 @@ impl<B: Body> BoundPolicy<B> {
             }
             (true, "", namespace) | (true, namespace, _) => namespace,
         };
+
         let key = Key::new(&resource, namespace, &reference.name);
         let objects: Vec<_> = if reference.name.is_empty() {
             let namespace = namespace.to_owned();
@@ -311,6 +317,7 @@ impl<B: Body> BoundPolicy<B> {
             let message = "no params found for policy binding with `Deny` parameterNotFoundAction";
             return Err(StepError::invalid(message));
         }
+
         let mut params = Vec::new();
         for object in objects {
             let converted = review.convert(&key, Object::clone(&object), api_version).await;

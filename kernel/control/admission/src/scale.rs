@@ -25,6 +25,7 @@ pub fn of(stored: &Object, paths: Option<&ScalePaths>) -> Object {
         ),
     };
     let status = json!({"replicas": found.unwrap_or(0), "selector": selector.unwrap_or_default()});
+
     let meta = &stored.metadata;
     let scale = Object {
         api_version: "autoscaling/v1".to_owned(),

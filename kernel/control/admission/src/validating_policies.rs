@@ -156,11 +156,13 @@ impl Policy<Validations> {
                 message: error.to_string(),
             })
         };
+
         match self.conditions.hold(bindings) {
             Ok(true) => {}
             Ok(false) => return Vec::new(),
             Err(error) => return Vec::from_iter(failure(0, error)),
         }
+
         let mut budget = Budget::default();
         let mut violations = Vec::new();
         for (index, validation) in self.body.rules.iter().enumerate() {
@@ -174,6 +176,7 @@ impl Policy<Validations> {
                 Err(error) => failure(index, error),
             });
         }
+
         for (index, (key, program)) in self.body.annotations.iter().enumerate() {
             match program.run(|value| value.evaluate(bindings, &mut budget)) {
                 Ok(Value::String(value)) if !value.is_empty() => review.audit(&format!("{}/{key}", self.name), &value),
@@ -200,6 +203,7 @@ pub async fn validate(policies: &[BoundPolicy<Validations>], review: &mut Review
     if matched.is_empty() {
         return Ok(());
     }
+
     let mut violations = Vec::new();
     computing(|| {
         for (bound, view, params) in matched {
@@ -211,6 +215,7 @@ pub async fn validate(policies: &[BoundPolicy<Validations>], review: &mut Review
             }
         }
     });
+
     let mut result = Ok(());
     for (bound, violation) in violations {
         result = result.and(act(bound, &violation, review));

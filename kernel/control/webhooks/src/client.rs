@@ -157,8 +157,10 @@ impl WebhookClient {
                 .header("accept", "application/json")
                 .body(Full::new(body.clone()))
                 .map_err(WebhookError::config)?;
+
             // A review can be repeated.
             let (response, lease) = self.exchange(config, &target, request, true).await?;
+
             let left = timeout.saturating_sub(begun.elapsed());
             match retry_after(response.status(), response.headers()) {
                 Some(delay) if delay < left && retries < MAX_RETRIES => tokio::time::sleep(delay).await,
@@ -166,6 +168,7 @@ impl WebhookClient {
             }
             retries += 1;
         };
+
         if !response.status().is_success() {
             return Err(WebhookError::Status(response.status()));
         }
@@ -197,6 +200,7 @@ impl WebhookClient {
     ) -> Result<(http::Response<Incoming>, Lease), WebhookError> {
         let host = http::HeaderValue::from_str(&target.authority).map_err(WebhookError::config)?;
         request.headers_mut().insert(http::header::HOST, host);
+
         let peer = Peer {
             route: target.route.clone(),
             name: target.name.clone(),
@@ -204,6 +208,7 @@ impl WebhookClient {
             front_proxy: config.is_extension.then(|| self.authority.front_proxy_id()),
             is_unverified: config.is_unverified,
         };
+
         if let Some(mut connection) = self.take(&peer) {
             connection.activity.is_busy.store(true, Ordering::Relaxed);
             if connection.sender.ready().await.is_ok() {
@@ -214,6 +219,7 @@ impl WebhookClient {
                 }
             }
         }
+
         let mut connection = self.connect(config, target).await?;
         connection.sender.ready().await.map_err(failed)?;
         let response = connection.sender.send_request(request).await.map_err(failed)?;
@@ -229,6 +235,7 @@ impl WebhookClient {
             let own = self.authority.issue_front_proxy().map_err(failed)?;
             tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(own.certified().map_err(failed)?));
         }
+
         match &target.route {
             Route::Host(host, port) | Route::Endpoint(host, port) => {
                 let proxies = match target.route {

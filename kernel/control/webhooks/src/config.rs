@@ -54,6 +54,7 @@ impl ClientConfig {
         let mut cause = |field: &str, message: &str| {
             causes.push(Cause::new(format!("{path}{field}"), message));
         };
+
         match (&self.url, &self.service) {
             (Some(url), None) => {
                 if let Err(error) = parse_url(url) {
@@ -69,9 +70,11 @@ impl ClientConfig {
                         cause(field, "required");
                     }
                 }
+
                 if service.port().is_none() {
                     cause(".service.port", "must be between 1 and 65535");
                 }
+
                 let is_plain = |c: char| c.is_ascii_graphic() && !"?#".contains(c);
                 let path = service.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
                 if !path.starts_with('/') || !path.chars().all(is_plain) {

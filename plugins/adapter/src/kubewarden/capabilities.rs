@@ -84,6 +84,7 @@ fn read(operation: &str, payload: &Value) -> Result<String, String> {
         api_version: text("api_version"),
         kind: text("kind"),
     };
+
     match operation {
         "get_resource" => cluster::get(&kind, &text("namespace"), &text("name"))?.ok_or_else(|| {
             // Policies tell a missing object from other errors by these words.

@@ -34,6 +34,7 @@ fn term(rest: &mut &str) -> Option<Term> {
         *rest = &rest[strings.byte_offset()..];
         return Some(Term::String(text));
     }
+
     let is_array = skip(rest, "[");
     if is_array || skip(rest, "{") {
         let mut items = Vec::new();
@@ -53,6 +54,7 @@ fn term(rest: &mut &str) -> Option<Term> {
             (false, false) => Term::Set(items),
         });
     }
+
     let word;
     (word, *rest) = rest.split_at(rest.find([',', ':', ']', '}']).unwrap_or(rest.len()));
     Some(match word {

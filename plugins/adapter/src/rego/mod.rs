@@ -44,6 +44,7 @@ impl Rego {
                     .to_owned(),
             );
         }
+
         abi::link_builtins()?;
         let envelope =
             json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "parameters": config.settings});
@@ -54,6 +55,7 @@ impl Rego {
             envelope: envelope.to_string(),
             data: Data::new(metadata, config)?,
         };
+
         let known = policy.entrypoint_names();
         policy.entrypoints.retain(|(number, name)| match &config.entrypoint {
             Some(wanted) => name == wanted,
@@ -63,6 +65,7 @@ impl Rego {
         if policy.entrypoints.is_empty() {
             return Err(format!("the policy has no such entrypoint, only {known}"));
         }
+
         // A whole package has a value for any request, so this finds it before a write does.
         let is_review = |convention| matches!(convention, Convention::Review);
         policy.decide("{}", policy.data.without_objects(), is_review)?;

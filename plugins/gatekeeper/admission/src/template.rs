@@ -70,6 +70,7 @@ pub fn check(json: &str) -> Result<Vec<String>, String> {
     if !template.defines(kind) {
         return Err(format!("metadata.name must be the kind {kind:?} in lower case"));
     }
+
     let validation = &definition["validation"];
     if validation["legacySchema"] != true {
         check_types(
@@ -77,6 +78,7 @@ pub fn check(json: &str) -> Result<Vec<String>, String> {
             "spec.crd.spec.validation.openAPIV3Schema",
         )?;
     }
+
     let source = template.spec.source()?;
     let mut warnings = Vec::new();
     for operation in ["DELETE", "CONNECT"] {
@@ -86,9 +88,11 @@ pub fn check(json: &str) -> Result<Vec<String>, String> {
             ));
         }
     }
+
     let program = Program::compile(source)?;
     program.problem().map_or(Ok(()), Err)?;
     budget::check().map_err(|_| "the Rego is too large to be compiled within a request: split the template")?;
+
     // A Config, a grant or a definition may be applied after the template, so these are no errors.
     let mut config = Config::default();
     config.refresh()?;

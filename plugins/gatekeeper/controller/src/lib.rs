@@ -48,12 +48,14 @@ impl Controller for Templates {
         let Some(template) = snapshot.get(key).filter(|template| !template.is_deleting()) else {
             return Ok(plan);
         };
+
         let name = format!("{}.{GROUP}", template.name());
         let mut wanted = definition(&name, &template);
         let returns_at = template.status()["recreateAt"]
             .as_str()
             .and_then(time::parse)
             .unwrap_or_default();
+
         match snapshot.get(&Key::new(DEFINITIONS, "", &name)) {
             None if template.status()["created"] == true => {
                 plan.patch_status(
@@ -98,6 +100,7 @@ fn definition(name: &str, template: &Object) -> Value {
             ],
         })
     };
+
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {

@@ -26,6 +26,7 @@ pub fn constraint(validation: &Value) -> Value {
         "enforcementAction": {"type": "string", "enum": ["deny", "warn", "dryrun", "scoped"], "default": "deny"},
         "scopedEnforcementActions": list(&scoped),
     });
+
     let mut parameters = validation["openAPIV3Schema"].clone();
     if validation["legacySchema"] == true {
         make_structural(&mut parameters);
@@ -33,6 +34,7 @@ pub fn constraint(validation: &Value) -> Value {
     if !parameters.is_null() {
         spec["parameters"] = parameters;
     }
+
     json!({"type": "object", "properties": {
         "spec": {"type": "object", "default": {}, "properties": spec},
         "status": {"type": "object", PRESERVE: true, "default": {"message": NO_VIOLATIONS}},

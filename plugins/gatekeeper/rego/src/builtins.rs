@@ -87,6 +87,7 @@ impl Builtin {
                 }
             }
         };
+
         Ok(result.unwrap_or(Value::Undefined))
     }
 }

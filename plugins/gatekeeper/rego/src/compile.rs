@@ -179,6 +179,7 @@ impl Compiler {
         let parameters = head.parameters.unwrap_or_default();
         let arity = self.compiled.tree.0[id].arity.unwrap_or_default();
         let mut names = Names::new(&self.compiled.tree, globals, &mut self.compiled.reads);
+
         let mut translate = || {
             if parameters.len() != arity {
                 return Err(error_at(head.at, "the rule has another number of arguments elsewhere"));
@@ -198,6 +199,7 @@ impl Compiler {
                 ),
             })
         };
+
         let (query, variables) = translate().unwrap_or_else(|why| {
             self.compiled.problem.get_or_insert_with(|| why.clone());
             let body = vec![Step::Fail(why)];

@@ -95,9 +95,11 @@ impl Machine<'_> {
         if node.arity.is_some_and(|arity| arity > 0) {
             return Ok(());
         }
+
         if node.is_object && (node.has_computed_keys || node.clauses.is_empty()) && !is_shared {
             *part = Part::Object(BTreeMap::new());
         }
+
         for clause in &node.clauses {
             let width = clause.branches.first().map_or(1, |branch| branch.query.heads.len());
             if clause.is_set && width == 1 && !is_shared {
@@ -119,12 +121,14 @@ impl Machine<'_> {
                 break;
             }
         }
+
         if matches!(part, Part::Empty) {
             *part = self
                 .branches(node.default.as_slice(), &[])?
                 .pop()
                 .map_or(Part::Empty, Part::Value);
         }
+
         for (key, child) in &node.children {
             let part = part.at(std::slice::from_ref(key)).ok_or_else(conflict)?;
             if is_shared || node.has_computed_keys {

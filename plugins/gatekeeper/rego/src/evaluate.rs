@@ -152,6 +152,7 @@ impl Machine<'_> {
             }
             steps = rest;
         }
+
         let before = found.values.len();
         for head in found.heads {
             let value = self.value(head, frame).inspect_err(|_| found.values.truncate(before))?;

@@ -190,6 +190,7 @@ impl<'a> Names<'a> {
             let heads = self.terms(heads)?;
             return Ok(Term::Comprehension(kind, Query { body, heads }));
         }
+
         let (name, operands) = match expr {
             Expr::Var { .. } | Expr::RefDot { .. } | Expr::RefBrack { .. } => {
                 return self.reference(Reference::of(expr));
@@ -226,6 +227,7 @@ impl<'a> Names<'a> {
             }
             _ => return scalar(expr).map(Term::Value).ok_or_else(|| unexpected(expr)),
         };
+
         let builtin = Builtin::named(name).ok_or_else(|| unexpected(expr))?;
         Ok(Term::Call(Callee::Builtin(builtin), operands))
     }
@@ -280,6 +282,7 @@ impl<'a> Names<'a> {
                 }
             },
         };
+
         for key in &reference.keys {
             path.push(self.key(key)?);
         }

@@ -164,6 +164,7 @@ impl Orderer<'_> {
             }
             Step::Fail(why) => Step::Fail(why.clone()),
         };
+
         self.steps.push(ordered);
         Ok(())
     }

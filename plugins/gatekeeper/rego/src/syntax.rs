@@ -70,6 +70,7 @@ fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
         // The lexer makes one token of `set(`.
         depth += usize::from(is_any(token, &["(", "[", "{", "set("]));
     }
+
     insertions.extend(rules.iter().flat_map(|rule| of_rule(rego, rule)));
     let body = if is_v0 { " { true }" } else { " if { true }" };
     // The first tokens are the package's.

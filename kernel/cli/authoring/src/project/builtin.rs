@@ -72,6 +72,7 @@ fn own_manifest(builtin: &BuiltinPlugin, name: &str, folder: &str, manifest: &st
         let (_, rest) = text.split_once(&format!("\n{header}\n"))?;
         Some(rest.split("\n[").next().unwrap_or_default().trim_end().to_owned())
     };
+
     let shared = table(vendor::embedded("plugins/Cargo.toml")?, "[workspace.dependencies]").unwrap_or_default();
     let group = folder
         .trim_end_matches('/')
@@ -88,12 +89,14 @@ fn own_manifest(builtin: &BuiltinPlugin, name: &str, folder: &str, manifest: &st
                 + "\n"
         }
     };
+
     let mut tables = format!("[package.metadata.sampan]\nslot = \"{}\"\n", builtin.slot);
     for header in ["[dependencies]", "[dev-dependencies]"] {
         tables.extend(
             table(manifest, header).map(|lines| format!("\n{header}\n{}", String::from_iter(lines.lines().map(line)))),
         );
     }
+
     let own = table(template, "[dependencies]").context("the template has dependencies")?;
     Ok(super::with_names(
         &template.replace(&format!("[dependencies]\n{own}\n"), &tables),

@@ -65,9 +65,11 @@ impl AuditLog {
         let mut file = open(&config.path)?;
         remove_expired(&config);
         let policy = config.policy.take();
+
         let (queue, lines) = Queue::open();
         let status = AuditStatus::default();
         let problem = status.clone();
+
         let writer = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
             let mut has_failed = false;
             for (line, _permit) in lines {
@@ -87,6 +89,7 @@ impl AuditLog {
                 );
             }
         })?;
+
         Ok(AuditLog {
             writer: Some((queue, writer)),
             policy,

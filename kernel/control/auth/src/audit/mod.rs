@@ -80,6 +80,7 @@ pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce(
                 (on.verb, fields.map(|(field, text)| (field, cut(text))).collect())
             }
         };
+
         let check = Check {
             verb: verb.to_owned(),
             target,
@@ -87,6 +88,7 @@ pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce(
             reason: reason(),
             annotations: BTreeMap::new(),
         };
+
         let mut notes = notes.borrow_mut();
         // A user without the right must not be able to fill the log with objects.
         let request = notes.request.take_if(|_| matches!(verb, "create" | "update" | "patch"));

@@ -129,11 +129,13 @@ impl Authenticator {
         let known = self.parsed.lock().get(text).cloned();
         let now = clock::now_millis();
         let token = known.clone().map_or_else(|| Jwt::parse(text).map(Arc::new), Ok)?;
+
         let mut audiences: Vec<String> = if audiences.is_empty() {
             self.accounts.issuers().map(str::to_owned).collect()
         } else {
             audiences.to_vec()
         };
+
         let who = if self.accounts.is_own(token.claims["iss"].as_str().unwrap_or_default()) {
             audiences.retain(|wanted| token.texts("aud").any(|audience| audience == wanted));
             let verify = || self.accounts.verify(&token, &self.replica.snapshot(), now);
@@ -162,6 +164,7 @@ impl Authenticator {
         if audiences.is_empty() {
             return Err(TokenError::Audience);
         }
+
         if known.is_none() {
             let mut parsed = self.parsed.lock();
             if parsed.len() == MAX_PARSED {

@@ -119,6 +119,7 @@ impl AuthenticationConfig {
     pub fn from_value(document: &Value) -> Result<Self, ConfigError> {
         let file: File =
             serde_path_to_error::deserialize(document).map_err(|error| wrong(error.path(), error.inner()))?;
+
         let version = file.api_version.strip_prefix("apiserver.config.k8s.io/");
         let is_known = matches!(version, Some("v1" | "v1beta1" | "v1alpha1"));
         require(is_known, "apiVersion", "must be apiserver.config.k8s.io/v1")?;
@@ -128,6 +129,7 @@ impl AuthenticationConfig {
             "must be AuthenticationConfiguration",
         )?;
         require(file.jwt.len() <= MAX_PROVIDERS, "jwt", "may have 64 providers at most")?;
+
         let mut config = AuthenticationConfig::default();
         for (at, provider) in file.jwt.into_iter().enumerate() {
             let is_new = config
@@ -140,6 +142,7 @@ impl AuthenticationConfig {
             let within = |error: ConfigError| wrong(format!("jwt[{at}].{}", error.field), error.message);
             config.providers.push(read.map_err(within)?);
         }
+
         if let Some(Anonymous { enabled, conditions }) = file.anonymous {
             let paths = Vec::from_iter(conditions.into_iter().map(|condition| condition.path));
             require(
@@ -173,6 +176,7 @@ impl Issuer {
             .as_ref()
             .is_none_or(|pem| !sampan_tls::authorities_in(pem.as_bytes()).is_empty());
         let is_direct = self.egress_selector_type.is_empty();
+
         for (holds, field, message) in [
             (is_plain(&self.url), "url", plain),
             (
@@ -187,6 +191,7 @@ impl Issuer {
         ] {
             require(holds, format!("issuer.{field}"), message)?;
         }
+
         Ok(OidcConfig {
             issuer_url: self.url,
             discovery_url: self.discovery_url,
@@ -208,6 +213,7 @@ impl Provider {
             uid: mappings.uid.mapping("claimMappings.uid", false)?,
             ..UserMapping::default()
         };
+
         require(
             !matches!(users.username, Mapping::None),
             username,
@@ -215,6 +221,7 @@ impl Provider {
         )?;
         let why = "reads claims.email, so an expression must check claims.email_verified";
         require(!self.trusts_any_email(), username, why)?;
+
         for (at, Extra { key, value_expression }) in mappings.extra.iter().enumerate() {
             let field = |name: &str| format!("claimMappings.extra[{at}].{name}");
             let why = "must be DOMAIN/NAME in lower case, outside of k8s.io, kubernetes.io and sampan.dev";
@@ -227,6 +234,7 @@ impl Provider {
             let mapping = computed(&field("valueExpression"), value_expression)?;
             users.extra.push((key.clone(), mapping));
         }
+
         for (at, rule) in self.claim_validation_rules.iter().enumerate() {
             if rule.expression.is_empty() && !rule.claim.is_empty() {
                 users
@@ -238,6 +246,7 @@ impl Provider {
                     .push(rule.compile(&format!("claimValidationRules[{at}]"), "claims")?);
             }
         }
+
         for (at, rule) in self.user_validation_rules.iter().enumerate() {
             users
                 .user_rules

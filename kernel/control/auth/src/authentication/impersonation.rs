@@ -41,10 +41,12 @@ pub fn requested(
     let Some(mut other) = read(headers)? else {
         return Ok(None);
     };
+
     let state = state();
     let allows = |action: &Action<'_>| authorization::decide(caller, action, &state).is_allowed();
     // Unlike a decision, a check is audited, and ends a watch when the right is lost.
     let check = |action: &Action<'_>| authorization::check_action(caller, action, &state);
+
     let plain = parts(&other, "impersonate", None);
     let mut is_constrained = false;
     if let Some(request) = request.filter(|_| !plain.iter().all(allows)) {
@@ -63,11 +65,13 @@ pub fn requested(
             }
         }
     }
+
     if !is_constrained {
         plain.iter().try_for_each(check)?;
     } else if other.user.starts_with(NODE_PREFIX) {
         other.groups.push(NODES.to_owned());
     }
+
     if let Some((namespace, _)) = service_account::of_user(&other.user).filter(|_| other.groups.is_empty()) {
         other.groups = account_tokens::groups_in(namespace);
     }
@@ -79,6 +83,7 @@ pub fn requested(
     if !other.is_in(implied) && !other.is_in(UNAUTHENTICATED) {
         other.groups.push(implied.to_owned());
     }
+
     other.token.clone_from(&caller.token);
     Ok(Some(other))
 }

@@ -29,6 +29,7 @@ pub fn check(
     if !applies(who, key) || stored.is_some_and(|stored| grants_the_same(stored, next)) {
         return Ok(());
     }
+
     let may = |verb: &str, role: &Key| {
         let action = ResourceAction {
             namespace: &key.namespace,
@@ -36,6 +37,7 @@ pub fn check(
         };
         decide(who, &Action::Resource(action), state).is_allowed()
     };
+
     if matches!(&*key.resource, rbac::ROLE_BINDINGS | rbac::CLUSTER_ROLE_BINDINGS) {
         let role = rbac::role_of(key, next)?;
         if may("bind", &role) {
@@ -44,6 +46,7 @@ pub fn check(
         let rules = state.rules_of(&role).ok_or_else(|| ApiError::not_found(&role))?;
         return check_held(who, key, rules, state);
     }
+
     if may("escalate", key) {
         return Ok(());
     }
@@ -82,10 +85,12 @@ fn check_held(who: &Identity, key: &Key, rules: &[Rule], state: &Snapshot) -> Re
         );
         return Err(ApiError::new(Reason::Forbidden, message));
     }
+
     let held: BTreeMap<_, _> = grants(who, &key.namespace, state)
         .map(|grant| (grant.role, grant.rules))
         .collect();
     let is_held = |action: &Action<'_>| held.values().copied().flatten().any(|rule| rule.allows(action));
+
     let mut missing: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for action in actions().filter(|action| !is_held(action)) {
         let (target, verb) = described(&action);
@@ -97,6 +102,7 @@ fn check_held(who: &Identity, key: &Key, rules: &[Rule], state: &Snapshot) -> Re
     if missing.is_empty() {
         return Ok(());
     }
+
     let groups = Vec::from_iter(who.groups.iter().map(|group| format!("{group:?}"))).join(" ");
     let mut message = format!(
         "{subject}: user {:?} (groups=[{groups}]) is attempting to grant RBAC permissions not currently held:",

@@ -218,6 +218,7 @@ fn check_named(who: &Identity, action: &Action<'_>, name: &str, state: &Snapshot
     if let (Decision::Granted(_), Action::Resource(on)) = (&decision, action) {
         open_calls::require(|| still_allowed(who, on));
     }
+
     let why = match decision {
         Decision::Allowed | Decision::Granted(_) => return Ok(()),
         Decision::Denied(why) => format!(": {why}"),
@@ -225,6 +226,7 @@ fn check_named(who: &Identity, action: &Action<'_>, name: &str, state: &Snapshot
             format!(": an agent may only write its own node and the pods bound to \"{node}\", and read what they need")
         }),
     };
+
     let message = match action {
         Action::Path { verb, path } => format!("forbidden: User {:?} cannot {verb} path {path:?}", who.user),
         Action::Resource(on) => {
@@ -296,6 +298,7 @@ pub fn check_subresource(
         audit::note(&Action::Resource(on), &key.name, true, String::new);
         return Ok(());
     }
+
     if verb == Verb::Create && subresource.is_empty() {
         // As in Kubernetes, `resourceNames` grant no creation.
         on.name = "";
@@ -303,6 +306,7 @@ pub fn check_subresource(
         // As in Kubernetes, the RoleBindings in a namespace apply to its object.
         on.namespace = on.name;
     }
+
     // An update and a patch of a status reach the servers as the same call, as do the events of both API groups and both
     // forms of a binding. So the right to either suffices.
     let other = match verb {
@@ -321,6 +325,7 @@ pub fn check_subresource(
     };
     let allows = |action: ResourceAction<'_>| decide(who, &Action::Resource(action), state).is_allowed();
     let on = other.filter(|other| !allows(on) && allows(*other)).unwrap_or(on);
+
     check_named(who, &Action::Resource(on), &key.name, state)?;
     if verb == Verb::Finish {
         // `Finish` has the effect of removing the finalizers, which needs the verb `update`.

@@ -47,6 +47,7 @@ impl<'a> RequestInfo<'a> {
             ["apis", group, _, rest @ ..] if !rest.is_empty() => (*group, rest),
             _ => return other,
         };
+
         let mut verb = match self.method.as_str() {
             "get" | "head" => "get",
             "post" => "create",
@@ -58,6 +59,7 @@ impl<'a> RequestInfo<'a> {
         if let [older @ ("watch" | "proxy"), after @ ..] = rest {
             (verb, rest) = (*older, after);
         }
+
         let mut namespace = "";
         if let ["namespaces", name, after @ ..] = rest {
             namespace = *name;
@@ -65,6 +67,7 @@ impl<'a> RequestInfo<'a> {
                 rest = after;
             }
         }
+
         let part = |at: usize| rest.get(at).copied().unwrap_or_default();
         let (verb, name) = match (verb, part(1)) {
             ("get", "") => (if self.has_watch { "watch" } else { "list" }, self.selected.as_str()),

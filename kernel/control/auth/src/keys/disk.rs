@@ -41,6 +41,7 @@ impl DiskKeys {
             // The key may be moving out of the directory.
             secrets.extend(key_file::read(&default)?);
         }
+
         let mut files = state_files(dir)?;
         let is_new = files.is_empty();
         files.extend(files::NAMES.map(|name| dir.join(name)));
@@ -55,16 +56,19 @@ impl DiskKeys {
                 });
             }
         }
+
         // A directory that was moved goes on with its file.
         let is_in_use = || files.iter().any(|one| ids.contains(&KeyId::of_file(one)));
         if named.is_some() && key_file::is_of_another(&file, dir) && !is_in_use() {
             return Err(KeyError::OfAnother(file));
         }
+
         let dir = dir.to_owned();
         let keys = EncryptionKeys::default();
         secrets.iter().rev().for_each(|secret| keys.push(secret));
         let files = KeyFiles::new(&dir, keys.clone());
         let disk = DiskKeys { dir, file, keys, files };
+
         if exists {
             disk.sync_key_file()?;
             if disk.file.metadata().is_ok_and(|meta| meta.mode() & 0o006 != 0) {

@@ -124,9 +124,11 @@ pub async fn rotate(
     let secret = EcdsaKeyPair::generate_pkcs8(&ALGORITHM, &SystemRandom::new());
     let secret = secret.map_err(|_| ApiError::internal("cannot create a key: there is no randomness"))?;
     let mut new = TokenKey::of(&signer(&secret)?);
+
     let id = shared.add(PURPOSE, secret.as_ref()).await?;
     new.shared_key = Some(id.clone());
     wait_for_servers(shared, &id).await?;
+
     let now = clock::now_millis();
     let until = now + u64::from(grace_seconds) * 1000;
     loop {
@@ -138,6 +140,7 @@ pub async fn rotate(
                 "the key of tokens was rotated by another call just now",
             ));
         }
+
         let before = TokenKeys::of(&state).or_else(|| authority.clone().map(TokenKeys::from));
         let record = before.as_ref().map(|before| retire(&before.signing, &state));
         let record = record.transpose()?.flatten();
@@ -149,6 +152,7 @@ pub async fn rotate(
                 ..key.clone()
             }));
         }
+
         let patch = Operation::MergeStatus(json!({"status": {"tokenKeys": keys, "keys": erased}}));
         let revision = state.require(&features::key())?.metadata.resource_version;
         let write = Write::new(features::key(), patch).expecting(revision);
@@ -162,6 +166,7 @@ pub async fn rotate(
             Err(error) => return Err(error),
         }
     }
+
     Ok(RotateTokenKeyResponse {
         key_id: new.id,
         until: Timestamp::from_millis(until).to_string(),

@@ -263,6 +263,7 @@ impl Authority {
         let key = SubjectPublicKeyInfo::from_der(&request.public_key).map_err(|_| RequestError::Algorithm)?;
         let mut leaf = self.client("the request", "");
         leaf.life = leaf.life.min(life.unwrap_or(Duration::MAX));
+
         let mut params = self.params(&leaf).map_err(|error| leaf.failed(&error))?;
         params.not_before += lifetimes::BACKDATED.saturating_sub(REQUEST_BACKDATED);
         params.serial_number = Some(rand::random::<u128>().to_be_bytes().to_vec().into());
@@ -272,6 +273,7 @@ impl Authority {
             .extend(enciphers.then_some(KeyUsagePurpose::KeyEncipherment));
         let comment = request::ia5_string(&format!("{REQUEST_COMMENT}{uid}"));
         params.custom_extensions = vec![CustomExtension::from_oid_content(COMMENT, comment)];
+
         let draft = params
             .signed_by(&key, &leaf.signer.issuer)
             .map_err(|error| leaf.failed(&error))?;

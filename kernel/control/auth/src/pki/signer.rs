@@ -87,10 +87,12 @@ impl Signer {
         let key = rcgen::KeyPair::from_pem(key).map_err(|error| damaged(key_path, &error))?;
         let (_, pem) = parse_x509_pem(ca_pem.as_bytes()).map_err(|error| damaged(cert_path, &error))?;
         let certificate = pem.parse_x509().map_err(|error| damaged(cert_path, &error))?;
+
         // Checked first: a changed public key is no fault of the key's file.
         if is_damaged(&ca_pem) {
             return Err(damaged(cert_path, &"it has changed since it was signed"));
         }
+
         let (_, own) = x509_parser::x509::SubjectPublicKeyInfo::from_der(&key.subject_public_key_info())
             .map_err(|error| damaged(key_path, &error))
             .map(|(rest, info)| (rest.len(), info.subject_public_key.data.to_vec()))?;
@@ -100,6 +102,7 @@ impl Signer {
                 &format_args!("it is not the key of {}", cert_path.display()),
             ));
         }
+
         let certificate = Certificate::of_pem(&ca_pem).map_err(|error| damaged(cert_path, &error))?;
         check_validity(&certificate, cert_path, Timestamp::now())?;
         let issuer = Issuer::from_ca_cert_pem(&ca_pem, key).map_err(|error| damaged(cert_path, &error))?;

@@ -72,11 +72,13 @@ pub fn enforce(
                 sleep(MIN_INTERVAL).await;
             }
         };
+
         let catch_up = || async {
             let is_current = replica.barrier().await.is_ok();
             apply(&replica, &credentials, &issued);
             is_current
         };
+
         tokio::select! {
             () = closing.cancelled() => {}
             () = following => {}

@@ -173,6 +173,7 @@ impl Rotator<'_> {
     ) -> rpc::RotationProgress {
         let step = record.step;
         let old = self.authority.signers().current;
+
         let lagging = |one: &rpc::Certificate| {
             Some(entry(
                 &one.role,
@@ -181,6 +182,7 @@ impl Rotator<'_> {
             ))
         };
         let mut awaited = Vec::from_iter(machines.iter().filter_map(lagging));
+
         if step == Step::Sharing {
             let mut lacking = crate::keys::lacking(state, &record.key);
             lacking.retain(|peer| awaited.iter().all(|one| one.kind == NODE || one.name != peer.name));
@@ -190,6 +192,7 @@ impl Rotator<'_> {
                 entry("server", &peer.name, format!("it has not stored the new key: {cause}"))
             }));
         }
+
         let users = awaited::users(machines, &old.certificate, new, |one| {
             revocation::is_revoked(state, one)
         });
@@ -202,9 +205,11 @@ impl Rotator<'_> {
             // The holder of the old authority's key has that of tokens, too, and could get a new certificate with a token.
             awaited.extend(earlier_token_key(state));
         }
+
         if step == Step::Issuing && !old.can_cross_sign() {
             awaited.extend(awaited::pods(state, record.trusted_since));
         }
+
         rpc::RotationProgress {
             step: message_of(step).into(),
             awaited,

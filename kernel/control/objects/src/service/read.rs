@@ -50,9 +50,11 @@ impl Reader {
         if !request.stale {
             self.replica.barrier().await?;
         }
+
         let state = self.replica.snapshot();
         let custom = custom.map(|custom| custom.renewed(&state));
         let custom = custom.as_ref();
+
         if !request.subresource.is_empty() {
             let subresource = Subresource::named(&request.subresource, &key, custom)?;
             authorization::check_subresource(who, Verb::Get, &key, subresource.name(), &state)?;
@@ -60,6 +62,7 @@ impl Reader {
             let object = self.kinds.view(custom, object).await?;
             return Ok(rpc::Object::new(&key, &subresource.view(&object, custom)));
         }
+
         let view = authorization::check_get(who, &key, &state)?;
         if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
             return Ok(leader.get(request.clone()).await?.into_inner());
@@ -67,6 +70,7 @@ impl Reader {
         if hooks::of(&key.resource).origin == Origin::Measured {
             return self.get_metrics(&key).await;
         }
+
         let object = state.require(&key)?;
         if view.reduces(&key, &object) {
             return Ok(rpc::Object::new(&key, &authorization::reduced(&object)));

@@ -83,6 +83,7 @@ impl Writer {
             Call::Delete(request) if request.evict => (Verb::Create, of_key(&request.key).await?, "eviction"),
             Call::Delete(request) => (Verb::Delete, of_key(&request.key).await?, ""),
         };
+
         authorization::check_subresource(who, verb, &key, subresource, real)
     }
 }

@@ -54,6 +54,7 @@ impl Filter {
         let after = (event.kind != EventKind::Deleted)
             .then_some(&event.object)
             .filter(is_selected);
+
         let stored =
             |object: &Arc<Object>| items.get(&event.key, object, object.metadata.resource_version, &self.projection);
         let (kind, item) = match (before, after) {
@@ -65,10 +66,12 @@ impl Filter {
                 items.get(&event.key, last, event.object_revision(), &self.projection),
             ),
         };
+
         let is_partial = self.is_reduced || !self.projection.is_whole();
         let compared = before.filter(|_| is_partial && kind == EventType::Modified);
         let audience = compared.map_or(Audience::All, |before| self.audience(&stored(before), &item));
         let is_patched = self.patches && !self.is_reduced && kind == EventType::Modified && audience == Audience::All;
+
         Some(Change {
             audience,
             patch: before

@@ -138,6 +138,7 @@ impl Watcher {
         if unread.needs_authorization {
             self.check_rights()?;
         }
+
         if let Some(after) = unread.dropped_after {
             let mut events = self
                 .replica
@@ -152,6 +153,7 @@ impl Watcher {
         } else {
             self.send_changes(unread.changes).await?;
         }
+
         if unread.has_bookmark {
             self.send(Queued::bookmark(revision), revision).await?;
         }

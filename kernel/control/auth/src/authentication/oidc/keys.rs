@@ -98,6 +98,7 @@ impl IssuerKeys {
         if let Some(keys) = fresh() {
             return keys;
         }
+
         let mut not_before = self.fetching.lock().await;
         if let Some(keys) = fresh() {
             return keys;
@@ -105,10 +106,12 @@ impl IssuerKeys {
         if not_before.is_some_and(|end| Instant::now() < end) {
             return self.known.read().0.clone();
         }
+
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch()).await;
         let outcome = metrics::outcome(matches!(fetched, Ok(Ok(_))));
         let issuer = self.issuer_hash.as_str();
         metrics::LAST_FETCH.set([outcome, issuer], clock::now_millis() / 1000);
+
         let mut known = self.known.write();
         match fetched.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(keys) => {
@@ -186,6 +189,7 @@ pub fn has_signed(key: &Value, token: &Jwt) -> Option<()> {
     if differs("kid") || differs("alg") || key.get("use").is_some_and(|purpose| purpose != "sig") {
         return None;
     }
+
     let signed = token.signed.as_bytes();
     let part = |name: &str| jwt::decode(key[name].as_str()?);
     let rsa = |parameters: &signature::RsaParameters| {
@@ -201,6 +205,7 @@ pub fn has_signed(key: &Value, token: &Jwt) -> Option<()> {
             .verify(signed, &token.signature)
             .ok()
     };
+
     match token.header["alg"].as_str()? {
         "RS256" => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
         "RS384" => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),

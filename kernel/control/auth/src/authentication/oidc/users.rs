@@ -102,6 +102,7 @@ impl UserMapping {
             return Err(TokenError::Claim("email_verified".to_owned()));
         }
         check(&self.claim_rules, "claims", claims)?;
+
         let mut who = Identity::new(
             self.username.text("username", claims)?,
             self.groups.texts("groups", claims)?,
@@ -113,10 +114,12 @@ impl UserMapping {
             who.extra.insert(key.clone(), mapping.texts(key, claims)?);
         }
         who.extra.retain(|_, values| !values.is_empty());
+
         if !self.user_rules.is_empty() {
             let user = json!({"username": who.user, "uid": who.uid, "groups": who.groups, "extra": who.extra});
             check(&self.user_rules, "user", &user)?;
         }
+
         if who.user.starts_with(RESERVED) {
             return Err(self.username.refusal("username"));
         }

@@ -364,9 +364,11 @@ pub fn objects(fills_aggregated: bool) -> Result<Vec<Object>, ApiError> {
             all.push(binding.with_field("roleRef", &reference("ClusterRole", name)));
         }
     }
+
     for (name, rows) in FOR_ADD_ONS {
         all.push(object("ClusterRole", name, None)?.with_field("rules", &rules(rows)));
     }
+
     let mut included: Vec<Row> = Vec::new();
     for (name, rows, part_of) in AGGREGATED {
         let part = object("ClusterRole", &format!("system:aggregate-to-{name}"), Some(name))?;
@@ -379,6 +381,7 @@ pub fn objects(fills_aggregated: bool) -> Result<Vec<Object>, ApiError> {
         }
         all.push(role);
     }
+
     let mut reader = object("Role", "extension-apiserver-authentication-reader", None)?;
     "kube-system".clone_into(&mut reader.metadata.namespace);
     let rules = rules(&[(READ, "", "configmaps=extension-apiserver-authentication")]);
