@@ -18,7 +18,7 @@ mod work;
 mod worker;
 
 use api::Api;
-use member::Member;
+use member::MemberCluster;
 use sampan_image_http::Wasi;
 use std::{env, process::ExitCode, time::Duration};
 use worker::Worker;
@@ -54,6 +54,6 @@ fn worker() -> Result<Worker<Wasi>, String> {
         HUB_TIMEOUT,
     );
     let member = api(vec![required("MEMBER_URL")?], "/etc/member/token", period);
-    let member = Member::new(member, required("HUB_ID")?);
+    let member = MemberCluster::new(member, required("HUB_ID")?);
     Ok(Worker::new(required("MEMBER")?, hub, member, period))
 }

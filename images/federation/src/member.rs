@@ -36,7 +36,7 @@ pub struct Found {
     pub object: Option<Value>,
 }
 
-pub struct Member<H> {
+pub struct MemberCluster<H> {
     pub api: Api<H>,
     pub hub_id: String,
     /// The only namespaces in which the hub has rights; empty for all.
@@ -48,9 +48,9 @@ pub struct Member<H> {
     hasher: RandomState,
 }
 
-impl<H: Host> Member<H> {
+impl<H: Host> MemberCluster<H> {
     pub fn new(api: Api<H>, hub_id: String) -> Self {
-        Member {
+        MemberCluster {
             api,
             hub_id,
             namespaces: Vec::new(),

@@ -2,7 +2,7 @@
 mod removal;
 mod requests;
 
-use crate::{api::Api, clock, member::Member, work, worker::Worker};
+use crate::{api::Api, clock, member::MemberCluster, work, worker::Worker};
 use base64::{Engine, prelude::*};
 use federation_model::{FINALIZER, HUB, items, token_path};
 use sampan_image_http::{Host, Request, Response};
@@ -68,9 +68,9 @@ impl Clusters {
         self.objects.borrow_mut().insert(url.to_owned(), object);
     }
 
-    fn apis(&self, token: PathBuf) -> (Api<Self>, Member<Self>) {
+    fn apis(&self, token: PathBuf) -> (Api<Self>, MemberCluster<Self>) {
         let api = |name: &str| Api::new(self.clone(), vec![name.to_owned()], token.clone(), Duration::ZERO);
-        (api("hub"), Member::new(api("member"), "ours".to_owned()))
+        (api("hub"), MemberCluster::new(api("member"), "ours".to_owned()))
     }
 
     /// Carries out the last of the Works, and returns the writes.

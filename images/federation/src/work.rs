@@ -3,7 +3,7 @@
 use crate::{
     api::{Api, Error, MAX_MESSAGE},
     clock::now_seconds,
-    member::{Failure, Member},
+    member::{Failure, MemberCluster},
     pods, time,
 };
 use federation_model::{API_VERSION, FINALIZER, NAMESPACE, is_listed, items, metadata, object_id, text};
@@ -67,7 +67,7 @@ pub fn sync<H: Host>(
     work: &Value,
     all: &[&Value],
     hub: &mut Api<H>,
-    member: &mut Member<H>,
+    member: &mut MemberCluster<H>,
 ) -> Result<Option<Value>, Failed> {
     let path = format!("{}/{}", collection(), metadata(work).name());
     let mut write = |path: &str, patch: Value| hub.merge(path, &patch).map_err(Failed::Hub);
@@ -130,7 +130,7 @@ fn remove_unwanted<H: Host>(
     entries: Vec<Value>,
     work: &Value,
     all: &[&Value],
-    member: &mut Member<H>,
+    member: &mut MemberCluster<H>,
     problems: &mut Problems,
 ) -> Result<Vec<Value>, Failed> {
     let is_unwanted = |entry: &Value| all.iter().all(|work| among(wanted(work), entry).is_none());

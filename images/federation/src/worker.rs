@@ -3,7 +3,7 @@ use crate::{
     api::{Api, Error},
     clock,
     informer::Informer,
-    member::Member,
+    member::MemberCluster,
     time, token,
     work::{self, Failed},
 };
@@ -46,7 +46,7 @@ fn version_of(work: &Value) -> Value {
 pub struct Worker<H> {
     name: String,
     hub: Api<H>,
-    member: Member<H>,
+    member: MemberCluster<H>,
     period: Duration,
     informer: Informer,
     schedules: BTreeMap<String, Schedule>,
@@ -62,7 +62,7 @@ pub struct Worker<H> {
 }
 
 impl<H: Host> Worker<H> {
-    pub fn new(name: String, hub: Api<H>, member: Member<H>, period: Duration) -> Self {
+    pub fn new(name: String, hub: Api<H>, member: MemberCluster<H>, period: Duration) -> Self {
         let now = hub.host.now();
         Worker {
             informer: Informer::new(&name),

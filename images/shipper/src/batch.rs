@@ -32,7 +32,7 @@ pub enum Protocol {
 }
 
 /// The encoded fields of a container.
-pub struct Source {
+pub struct LogSource {
     /// Opens a group of its lines.
     head: String,
     /// Ends each of its lines: further members of an object, each after a comma.
@@ -41,8 +41,8 @@ pub struct Source {
     label_bytes: usize,
 }
 
-impl Source {
-    pub fn new(protocol: Protocol, origin: Origin<'_>, node: &str, labels: &PodLabels) -> Source {
+impl LogSource {
+    pub fn new(protocol: Protocol, origin: Origin<'_>, node: &str, labels: &PodLabels) -> LogSource {
         let Origin {
             namespace,
             pod,
@@ -94,7 +94,7 @@ impl Source {
             }
         };
 
-        Source {
+        LogSource {
             head,
             tail,
             label_bytes,
@@ -217,7 +217,7 @@ impl Batch {
             lines: 1,
         };
         let mut probe = self.empty();
-        let source = Source::new(self.protocol, origin, node, &PodLabels::new());
+        let source = LogSource::new(self.protocol, origin, node, &PodLabels::new());
         probe.push(&source, &Rc::default(), &line);
         probe.items[0].has_labels = false;
         probe
@@ -232,7 +232,7 @@ impl Batch {
         self.items.clear();
     }
 
-    pub fn push(&mut self, source: &Source, start: &Rc<Start>, line: &Line<'_>) {
+    pub fn push(&mut self, source: &LogSource, start: &Rc<Start>, line: &Line<'_>) {
         if self.items.is_empty() {
             line.time.clone_into(&mut self.time);
         }

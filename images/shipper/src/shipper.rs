@@ -3,7 +3,7 @@
 mod delivery;
 
 use crate::{
-    batch::{Batch, Source, Start},
+    batch::{Batch, LogSource, Start},
     handover::Handover,
     held::{Held, HeldLog},
     labels::Labels,
@@ -224,7 +224,7 @@ impl<H: Host> Shipper<H> {
         let Some(labels) = self.labels.get(origin, &mut self.host) else {
             return;
         };
-        let source = Source::new(self.receiver.protocol, origin, &self.node, &labels);
+        let source = LogSource::new(self.receiver.protocol, origin, &self.node, &labels);
         self.reads += 1;
         let start = Rc::new(Start {
             log: name.clone(),

@@ -122,7 +122,7 @@ impl Servers {
         servers.0.borrow_mut().objects = objects;
         let period = Duration::from_secs(5);
         let api = |name: &str| Api::new(servers.clone(), vec![name.to_owned()], PathBuf::new(), period);
-        let member = Member::new(api("member"), "ours".to_owned());
+        let member = MemberCluster::new(api("member"), "ours".to_owned());
         let mut worker = Worker::new("east".to_owned(), api("hub"), member, period);
         servers.run(&mut worker, 10);
         (servers, worker)

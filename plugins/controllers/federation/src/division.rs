@@ -1,6 +1,6 @@
 //! Divides the replicas of a workload among members, and moves them only as fast as their replacements become available.
 use crate::{
-    members::{self, Member, RETURN_STEPS, State},
+    members::{self, MemberCluster, RETURN_STEPS, State},
     overrides,
     policy::{Policy, WeightPreference},
     problem::Problem,
@@ -21,7 +21,7 @@ struct Share {
     ready: u64,
     /// Those that have been ready for `minReadySeconds`.
     available: u64,
-    /// As [`Member::steps`].
+    /// As [`MemberCluster::steps`].
     steps: u64,
 }
 
@@ -31,7 +31,7 @@ pub fn divides(policy: &Policy) -> bool {
 }
 
 /// Returns the problem of a list of weights that leaves the division to equal ones.
-pub fn without_weight(policy: &Policy, members: &[Member]) -> Option<Problem> {
+pub fn without_weight(policy: &Policy, members: &[MemberCluster]) -> Option<Problem> {
     let preference = policy.weights();
     let mut selected = members.iter().filter(|member| member.state != State::Excluded);
     let has_none = !preference.static_weight_list.is_empty()
@@ -56,11 +56,11 @@ fn scaled_down(policy: &Policy, id: &str, wanted: u64) -> u64 {
 }
 
 /// Returns the replicas of each member; `None` if each gets the template as it is.
-pub fn replicas(policy: &Policy, template: &Template, members: &[Member]) -> Option<Vec<u64>> {
+pub fn replicas(policy: &Policy, template: &Template, members: &[MemberCluster]) -> Option<Vec<u64>> {
     let wanted = template.replicas()?;
     let preference = policy.weights();
     let is_dynamic = preference.dynamic_weight.is_some();
-    let share = |member: &Member| {
+    let share = |member: &MemberCluster| {
         let replicas = |spec| federation_model::replicas(works::find(spec, &template.id));
         let current = member.specs().find_map(replicas).unwrap_or(0);
         let rollout = member.rollout(&template.id);
@@ -107,10 +107,10 @@ pub fn replicas(policy: &Policy, template: &Template, members: &[Member]) -> Opt
 }
 
 /// Returns the replicas of each member if overrides set some: a change of those moves replicas, as one of weights does.
-fn overridden(policy: &Policy, template: &Template, members: &[Member]) -> Option<Vec<u64>> {
+fn overridden(policy: &Policy, template: &Template, members: &[MemberCluster]) -> Option<Vec<u64>> {
     let wanted = template.replicas().filter(|_| members::any_ready(members))?;
     let mut is_overridden = false;
-    let target = |member: &Member| {
+    let target = |member: &MemberCluster| {
         if member.state == State::Excluded {
             return Some(0);
         }

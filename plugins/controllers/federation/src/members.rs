@@ -32,7 +32,7 @@ pub enum State {
     Excluded,
 }
 
-pub struct Member {
+pub struct MemberCluster {
     pub cluster: Object,
     pub work: Option<Object>,
     pub state: State,
@@ -47,7 +47,7 @@ pub struct Member {
     is_worker_down: bool,
 }
 
-impl Member {
+impl MemberCluster {
     /// Returns whether the policy relies on this member.
     pub fn counts(&self) -> bool {
         matches!(self.state, State::Ready | State::Silent)
@@ -147,19 +147,19 @@ pub fn not_joined(policy: &Policy, snapshot: &dyn Snapshot) -> Vec<Problem> {
         .collect()
 }
 
-pub fn any_ready(members: &[Member]) -> bool {
+pub fn any_ready(members: &[MemberCluster]) -> bool {
     members.iter().any(|member| member.state == State::Ready)
 }
 
 /// Returns whether an object is a DaemonSet that matches no node in any of the members that count.
-pub fn have_no_nodes(members: &[Member], id: &str) -> bool {
+pub fn have_no_nodes(members: &[MemberCluster], id: &str) -> bool {
     let mut counted = members.iter().filter(|member| member.counts());
     any_ready(members) && counted.all(|member| member.rollout(id).has_no_nodes())
 }
 
 /// Returns the members that a policy selects, as `Ready`, and the others that it has a Work for. A member whose Work is being
 /// deleted is left out until that is gone.
-pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snapshot) -> Vec<Member> {
+pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snapshot) -> Vec<MemberCluster> {
     let workers = snapshot.list(&Query::in_namespace("deployments.apps", NAMESPACE).only(&["status.readyReplicas"]));
     let clusters = snapshot.list(&Query::all(CLUSTERS));
     let selects = |cluster: &Object| !cluster.is_deleting() && selects(cluster);
@@ -172,7 +172,7 @@ pub fn read(policy: &Key, selects: impl Fn(&Object) -> bool, snapshot: &dyn Snap
         let name = worker_name(cluster.name());
         let is_down =
             |worker: &Object| worker.name() == name && DeploymentStatus::new(worker.status()).ready_replicas() == 0;
-        takes_part.then(|| Member {
+        takes_part.then(|| MemberCluster {
             cluster,
             work,
             state: if is_selected { State::Ready } else { State::Excluded },
@@ -204,10 +204,11 @@ pub fn awaited(policy: &Policy, snapshot: &dyn Snapshot) -> Vec<Problem> {
 }
 
 /// Returns the members of a policy with their states, and requeues it for the next change of one.
-pub fn classify(policy: &Policy, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) -> Vec<Member> {
+pub fn classify(policy: &Policy, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) -> Vec<MemberCluster> {
     let mut members = read(&policy.key, |cluster| is_selected(policy, cluster), snapshot);
-    let since =
-        |member: &Member| time::parse(Condition::new(member.cluster.condition("Ready")?).last_transition_time()?);
+    let since = |member: &MemberCluster| {
+        time::parse(Condition::new(member.cluster.condition("Ready")?).last_transition_time()?)
+    };
 
     // Silence counts only while another member answers: otherwise the hub may be the one that is cut off.
     let answering = members
@@ -215,7 +216,7 @@ pub fn classify(policy: &Policy, snapshot: &dyn Snapshot, now_ms: u64, plan: &mu
         .filter(|one| one.state == State::Ready && one.is_reachable());
     let toleration = policy.spec.failover.toleration_seconds.unwrap_or(DEFAULT_SECONDS);
     // The others may have fallen silent at the same moment, without their workers knowing yet.
-    let least = answering.clone().map(Member::seconds_to_notice_silence).min();
+    let least = answering.clone().map(MemberCluster::seconds_to_notice_silence).min();
     let toleration = toleration.max(least.unwrap_or(0));
     let return_step = policy.spec.failover.return_seconds.unwrap_or(DEFAULT_SECONDS);
     let any_ready_since = answering.filter_map(since).min();

@@ -1,7 +1,7 @@
 //! Brings the Works of one policy, and its status, up to date.
 use crate::{
     POLL_MS, binding, dependencies, division,
-    members::{self, Member, State},
+    members::{self, MemberCluster, State},
     overrides,
     policy::Policy,
     problem::Problem,
@@ -87,7 +87,7 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
 }
 
 /// Returns whether a member that counts has all that is assigned to it, and that is ready.
-fn has_all((member, assignment): (&Member, &Result<Assignment<'_>, Problem>)) -> bool {
+fn has_all((member, assignment): (&MemberCluster, &Result<Assignment<'_>, Problem>)) -> bool {
     let is_ready = |item: &Item| {
         let rollout = member.rollout(&item.id);
         rollout.is_ready() && *rollout.manifest == item.manifest
@@ -95,7 +95,7 @@ fn has_all((member, assignment): (&Member, &Result<Assignment<'_>, Problem>)) ->
     !member.counts() || assignment.as_ref().is_ok_and(|own| own.items.iter().all(is_ready))
 }
 
-fn why_none_fits(policy: &Policy, members: &[Member], snapshot: &dyn Snapshot) -> Option<Problem> {
+fn why_none_fits(policy: &Policy, members: &[MemberCluster], snapshot: &dyn Snapshot) -> Option<Problem> {
     if members.iter().all(|member| member.state == State::Excluded) {
         let message = if members::not_joined(policy, snapshot).is_empty() {
             "no member matches clusterAffinity"
@@ -108,16 +108,16 @@ fn why_none_fits(policy: &Policy, members: &[Member], snapshot: &dyn Snapshot) -
 }
 
 /// Returns the problem of a DaemonSet that would lose all its pods by a move.
-fn lacks_nodes(template: &Template, members: &[Member]) -> Option<Problem> {
+fn lacks_nodes(template: &Template, members: &[MemberCluster]) -> Option<Problem> {
     let has_pods =
-        |member: &&Member| member.state == State::Excluded && member.rollout(&template.id).may_have_daemons();
+        |member: &&MemberCluster| member.state == State::Excluded && member.rollout(&template.id).may_have_daemons();
     let former = members.iter().find(has_pods)?.cluster.name();
     let name = template.object.name();
     let message = format!("DaemonSet {name} matches no node of the selected members, so it stays in {former}");
     members::have_no_nodes(members, &template.id).then(|| Problem::new("NoNodeFit", &message))
 }
 
-fn find_predecessors(policy: &Key, member: &mut Member, templates: &[Template], snapshot: &dyn Snapshot) {
+fn find_predecessors(policy: &Key, member: &mut MemberCluster, templates: &[Template], snapshot: &dyn Snapshot) {
     for template in templates.iter().filter(|template| is_workload(&template.manifest)) {
         if member.specs().all(|spec| works::find(spec, &template.id).is_null()) {
             let found = works::of_others(policy, Some(member.cluster.name()), "selected", &template.id, snapshot);
@@ -131,12 +131,12 @@ fn find_predecessors(policy: &Key, member: &mut Member, templates: &[Template], 
 fn assign<'a>(
     policy: &Policy,
     templates: &'a [Template],
-    members: &[Member],
+    members: &[MemberCluster],
     snapshot: &dyn Snapshot,
 ) -> Vec<Result<Assignment<'a>, Problem>> {
     let divide = |template: &'a Template| Some((&*template.id, division::replicas(policy, template, members)?));
     let divided: Vec<(&str, Vec<u64>)> = templates.iter().filter_map(divide).collect();
-    let assignment = |(index, member): (usize, &Member)| {
+    let assignment = |(index, member): (usize, &MemberCluster)| {
         let shares: BTreeMap<&str, u64> = divided.iter().map(|(id, shares)| (*id, shares[index])).collect();
         let mut items = match member.state {
             State::Excluded => Vec::new(),
@@ -156,7 +156,7 @@ fn assign<'a>(
 fn overridden(
     policy: &Policy,
     templates: &[Template],
-    member: &Member,
+    member: &MemberCluster,
     snapshot: &dyn Snapshot,
 ) -> Result<Vec<Item>, Problem> {
     let item_of = |template: &Template| {
@@ -187,7 +187,7 @@ fn overridden(
 /// Writes the Works, and returns the problems for which some stay as they were.
 fn write(
     mut retention: Retention<'_>,
-    members: &mut [Member],
+    members: &mut [MemberCluster],
     assignments: Vec<Result<Assignment<'_>, Problem>>,
     plan: &mut Plan,
 ) -> Vec<Problem> {

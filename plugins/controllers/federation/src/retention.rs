@@ -5,7 +5,7 @@
 use crate::{
     binding::is_orphaning,
     dependencies,
-    members::{self, Member},
+    members::{self, MemberCluster},
     policy::Policy,
     templates::{self, Template},
     work_writes::{self, Content},
@@ -63,7 +63,7 @@ pub struct Retention<'a> {
 
 impl Retention<'_> {
     /// Returns the content of a member's Work: `wanted`, and the objects that stay. `shares` has its divided replicas.
-    pub fn complete(&mut self, member: &Member, mut wanted: Vec<Item>, shares: &BTreeMap<&str, u64>) -> Content {
+    pub fn complete(&mut self, member: &MemberCluster, mut wanted: Vec<Item>, shares: &BTreeMap<&str, u64>) -> Content {
         let cluster = member.cluster.name();
         let mut formers = works::others_than(member.spec(), &wanted);
         for item in &mut formers {
@@ -100,7 +100,7 @@ impl Retention<'_> {
     }
 
     /// Writes the status of the workloads that no policy selects any more, and lets the successors of the others sum them up.
-    pub fn report(&self, members: &[Member], plan: &mut Plan) {
+    pub fn report(&self, members: &[MemberCluster], plan: &mut Plan) {
         for (id, former) in &self.formers {
             if let Some(successor) = former.successor.as_ref().filter(|_| work_writes::are_written(plan)) {
                 plan.requeue_after(successor, 0);
@@ -116,8 +116,8 @@ impl Retention<'_> {
                 && self.template(id).is_none()
                 && is_first()
             {
-                let retains = |member: &&Member| former.members.iter().any(|name| name == member.cluster.name());
-                let retaining: Vec<&Member> = members.iter().filter(retains).collect();
+                let retains = |member: &&MemberCluster| former.members.iter().any(|name| name == member.cluster.name());
+                let retaining: Vec<&MemberCluster> = members.iter().filter(retains).collect();
                 workload_status::report(original, &retaining, false, self.now_ms, plan);
             }
         }
@@ -131,7 +131,7 @@ impl Retention<'_> {
     }
 
     /// Returns why an object stays in a member for its own sake.
-    fn why_awaited(&mut self, item: &Item, member: &Member) -> Option<String> {
+    fn why_awaited(&mut self, item: &Item, member: &MemberCluster) -> Option<String> {
         let cluster = member.cluster.name();
         if !self.formers.contains_key(&item.id) {
             self.formers.insert(item.id.clone(), self.examine(item));
@@ -203,7 +203,7 @@ impl Retention<'_> {
     }
 
     /// An unreadable policy has no members, so it replaces nothing.
-    fn members_of(&self, policy: &Key) -> Vec<Member> {
+    fn members_of(&self, policy: &Key) -> Vec<MemberCluster> {
         let classify = |policy: Policy| members::classify(&policy, self.snapshot, self.now_ms, &mut Plan::default());
         let policy = self.snapshot.get(policy).and_then(|one| Policy::new(one).ok());
         policy.map(classify).unwrap_or_default()
@@ -226,7 +226,7 @@ impl Retention<'_> {
     }
 
     /// Retains the objects that pods in a member may use, and returns the ids of all that this Work's pods may.
-    fn retain_used(&self, member: &Member, wanted: &[Item], formers: &mut [Item]) -> BTreeSet<String> {
+    fn retain_used(&self, member: &MemberCluster, wanted: &[Item], formers: &mut [Item]) -> BTreeSet<String> {
         let staying = || {
             wanted
                 .iter()
@@ -263,7 +263,7 @@ impl Retention<'_> {
     }
 
     /// Returns whether another Work of a member uses an object without having it.
-    fn is_used_by_others(&self, id: &str, member: &Member) -> bool {
+    fn is_used_by_others(&self, id: &str, member: &MemberCluster) -> bool {
         let has_it = |work: &Object| {
             ["selected", "dependencies", "optional"]
                 .iter()
@@ -274,7 +274,7 @@ impl Retention<'_> {
     }
 }
 
-fn is_ready_in(members: &[Member], id: &str) -> bool {
-    let is_ready = |member: &Member| member.rollout(id).is_ready() && !is_listed(member.spec(), "retained", id);
+fn is_ready_in(members: &[MemberCluster], id: &str) -> bool {
+    let is_ready = |member: &MemberCluster| member.rollout(id).is_ready() && !is_listed(member.spec(), "retained", id);
     members::any_ready(members) && members.iter().filter(|member| member.counts()).all(is_ready)
 }

@@ -1,7 +1,7 @@
 //! Reports what the members run: in the status of the policy, and in that of the workloads that the hub does not run itself.
 use crate::{
     POLL_MS, division,
-    members::{self, Member},
+    members::{self, MemberCluster},
     names,
     policy::Policy,
     problem::{Problem, messages},
@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 pub fn report(
     policy: &Policy,
     templates: &[Template],
-    members: &[Member],
+    members: &[MemberCluster],
     problems: &[Problem],
     snapshot: &dyn Snapshot,
     now_ms: u64,
@@ -42,8 +42,8 @@ pub fn report(
             .filter_map(|template| count(works::find(part, &template.id)))
             .sum()
     };
-    let replicas = |member: &Member| sum(member.spec(), federation_model::replicas);
-    let ready = |member: &Member| sum(member.status(), ready_replicas);
+    let replicas = |member: &MemberCluster| sum(member.spec(), federation_model::replicas);
+    let ready = |member: &MemberCluster| sum(member.status(), ready_replicas);
     let wanted: u64 = if division::divides(policy) {
         scaled().filter_map(Template::replicas).sum()
     } else {
@@ -69,7 +69,7 @@ pub fn report(
         conditions::set(&mut all, condition(kind, problems, policy, now_ms));
     }
 
-    let entry = |member: &Member| {
+    let entry = |member: &MemberCluster| {
         let name = member.cluster.name();
         let state = format!("{:?}", member.state);
         json!({"name": name, "state": state, "replicas": replicas(member), "readyReplicas": ready(member)})
@@ -89,7 +89,7 @@ fn ready_replicas(report: &Value) -> Option<u64> {
 }
 
 /// Returns why a policy is not ready: the `problems` of its placement, and then those of its members.
-fn not_ready(problems: &[Problem], members: &[Member], ready: u64, wanted: u64) -> Vec<Problem> {
+fn not_ready(problems: &[Problem], members: &[MemberCluster], ready: u64, wanted: u64) -> Vec<Problem> {
     let counted = || members.iter().filter(|member| member.counts());
     let mut all = problems.to_vec();
     if counted().next().is_none() {
@@ -117,7 +117,7 @@ fn while_writing(policy: &Object, observed: &Value, placed: Value, now_ms: u64) 
 fn report_workloads(
     policy: &Object,
     templates: &[Template],
-    members: &[Member],
+    members: &[MemberCluster],
     snapshot: &dyn Snapshot,
     now_ms: u64,
     plan: &mut Plan,
@@ -128,7 +128,7 @@ fn report_workloads(
             // Reports on the Works of other policies do not requeue this one.
             plan.requeue_after(&policy.key, POLL_MS);
         }
-        let all: Vec<&Member> = members.iter().chain(&others).collect();
+        let all: Vec<&MemberCluster> = members.iter().chain(&others).collect();
         workload_status::report(&template.object, &all, true, now_ms, plan);
     }
 }
@@ -140,7 +140,7 @@ fn observed_objects(templates: &[Template]) -> Value {
 }
 
 /// Returns the members in which another policy retains a workload, as that policy sees them, unless one of `own` reports on it.
-fn retaining(policy: &Object, id: &str, own: &[Member], snapshot: &dyn Snapshot) -> Vec<Member> {
+fn retaining(policy: &Object, id: &str, own: &[MemberCluster], snapshot: &dyn Snapshot) -> Vec<MemberCluster> {
     let others = works::of_others(&policy.key, None, "retained", id, snapshot);
     let others: BTreeSet<Key> = others.into_iter().map(|(_, other)| other).collect();
     let mut found = Vec::new();
@@ -149,7 +149,7 @@ fn retaining(policy: &Object, id: &str, own: &[Member], snapshot: &dyn Snapshot)
         .flat_map(|other| members::read(other, |_| false, snapshot))
     {
         let reports =
-            |one: &Member| one.cluster.key == member.cluster.key && !one.rollout(id).report["status"].is_null();
+            |one: &MemberCluster| one.cluster.key == member.cluster.key && !one.rollout(id).report["status"].is_null();
         if is_listed(member.spec(), "retained", id) && !own.iter().chain(&found).any(reports) {
             found.push(member);
         }
@@ -169,7 +169,7 @@ fn condition(kind: &str, problems: &[Problem], policy: &Object, now_ms: u64) -> 
         .build()
 }
 
-fn why_not_applied(member: &Member) -> Option<Problem> {
+fn why_not_applied(member: &MemberCluster) -> Option<Problem> {
     let name = member.cluster.name();
     if let Some(cause) = member.why_stale() {
         return Some(Problem::new("Unknown", &format!("{name}: {cause}")));
@@ -189,7 +189,7 @@ fn why_not_applied(member: &Member) -> Option<Problem> {
     (condition.status() != "True").then(|| Problem::new(condition.reason(), &message))
 }
 
-fn why_not_ready(member: &Member) -> Option<Problem> {
+fn why_not_ready(member: &MemberCluster) -> Option<Problem> {
     if let Some(problem) = why_not_applied(member) {
         return Some(Problem::new("NotReady", &problem.message));
     }

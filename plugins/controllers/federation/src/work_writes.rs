@@ -1,7 +1,7 @@
 //! Writes the Work of a policy for a member.
 use crate::{
     WORKS,
-    members::{Member, RETURN_STEPS, State},
+    members::{MemberCluster, RETURN_STEPS, State},
     problem::Problem,
     works::{Item, POLICY_NAMESPACE, Role, work_key},
 };
@@ -25,7 +25,7 @@ pub fn are_written(plan: &Plan) -> bool {
 }
 
 /// Creates, changes or deletes the Work of a policy for a member.
-pub fn write(policy: &Key, member: &Member, content: Content, plan: &mut Plan) -> Result<(), Problem> {
+pub fn write(policy: &Key, member: &MemberCluster, content: Content, plan: &mut Plan) -> Result<(), Problem> {
     if member.state == State::Excluded && content.items.is_empty() {
         member.work.iter().for_each(|work| plan.delete(work));
         return Ok(());
@@ -57,7 +57,7 @@ pub fn write(policy: &Key, member: &Member, content: Content, plan: &mut Plan) -
     Ok(())
 }
 
-fn spec(Content { items, in_use }: Content, member: &Member) -> Value {
+fn spec(Content { items, in_use }: Content, member: &MemberCluster) -> Value {
     let ids = |holds: fn(&Item) -> bool| -> Vec<&String> {
         items.iter().filter(|item| holds(item)).map(|item| &item.id).collect()
     };

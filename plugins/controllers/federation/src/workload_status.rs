@@ -1,6 +1,6 @@
 //! The status of a workload that the hub does not run itself, in the form that `rollout status` and `wait` expect.
 use crate::{
-    members::Member,
+    members::MemberCluster,
     problem::{Problem, messages},
     rollout::{DEADLINE_EXCEEDED, Rollout},
 };
@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// Sets the counts to their sums over `members`. Unless `is_selected`, these only retain a former version of the workload.
-pub fn report(workload: &Object, members: &[&Member], is_selected: bool, now_ms: u64, plan: &mut Plan) {
+pub fn report(workload: &Object, members: &[&MemberCluster], is_selected: bool, now_ms: u64, plan: &mut Plan) {
     if !workload.labels().contains_key(TEMPLATE) || !RESOURCES[..3].contains(&&*workload.key.resource) {
         return;
     }

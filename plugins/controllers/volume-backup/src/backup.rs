@@ -39,7 +39,7 @@ impl Spec {
 }
 
 /// The claim of a backup, and what uses it.
-struct Source {
+struct SourceClaim {
     claim: Object,
     volume: Object,
     users: Vec<Object>,
@@ -82,7 +82,7 @@ pub fn advance(step: &mut Step<'_>) -> Result<Progress, String> {
     }
 }
 
-fn source(step: &Step<'_>, spec: &Spec) -> Result<Source, String> {
+fn source(step: &Step<'_>, spec: &Spec) -> Result<SourceClaim, String> {
     let claim = step.get(CLAIMS, &spec.claim_name);
     let claim = claim.filter(|claim| claim.uid() == spec.claim_uid && !claim.is_deleting());
     let claim = claim.ok_or("the claim was deleted")?;
@@ -93,12 +93,12 @@ fn source(step: &Step<'_>, spec: &Spec) -> Result<Source, String> {
     let volume = volume_of(&claim, step.snapshot).ok_or("the claim has lost its volume")?;
     let mut users = users(&claim, step.snapshot);
     users.retain(|pod| !pod.is_finished());
-    Ok(Source { claim, volume, users })
+    Ok(SourceClaim { claim, volume, users })
 }
 
 /// Decides whether restic reads the snapshot of a CSI driver, a copy that the node makes, or the files in use.
-fn choose_way(step: &mut Step<'_>, settings: &Settings, source: &Source) -> Result<Progress, String> {
-    let Source { claim, volume, users } = source;
+fn choose_way(step: &mut Step<'_>, settings: &Settings, source: &SourceClaim) -> Result<Progress, String> {
+    let SourceClaim { claim, volume, users } = source;
     let is_live = settings.use_snapshot == "Never" || claim.annotation(LIVE) == Some("true");
     if !is_live && snapshot_class(step, volume).is_some() {
         return Ok(Next(SNAPSHOT));
@@ -181,7 +181,7 @@ fn snapshot_class(step: &Step<'_>, volume: &Object) -> Option<String> {
     fitting.max_by_key(is_default).map(|class| class.key.name)
 }
 
-fn take_snapshot(step: &mut Step<'_>, source: &Source) -> Result<Progress, String> {
+fn take_snapshot(step: &mut Step<'_>, source: &SourceClaim) -> Result<Progress, String> {
     let name = step.child(SNAPSHOT);
     let Some(taken) = step.get(SNAPSHOTS, &name) else {
         let spec = json!({"source": {"persistentVolumeClaimName": source.claim.name()}, "volumeSnapshotClassName": snapshot_class(step, &source.volume)});
@@ -218,7 +218,7 @@ fn copy(step: &mut Step<'_>, claim: &Object) -> Result<Progress, String> {
     )
 }
 
-fn await_restic(step: &mut Step<'_>, source: &Source) -> Result<Progress, String> {
+fn await_restic(step: &mut Step<'_>, source: &SourceClaim) -> Result<Progress, String> {
     // A class with the policy Retain would leave a volume behind with each backup.
     let copy = step
         .get(CLAIMS, &step.child(COPY))

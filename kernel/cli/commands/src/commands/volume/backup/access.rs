@@ -1,7 +1,7 @@
 //! The way of one command to the backups of a claim: by its flags, or else as the claim's schedule has it.
 use super::{
     controller,
-    repository::{RepositoryArgs, Source},
+    repository::{RepositoryArgs, SourceClaim},
 };
 use crate::any_object::metadata_of;
 use anyhow::{Context, Result, bail, ensure};
@@ -26,7 +26,7 @@ pub struct Access {
 }
 
 impl Access {
-    pub async fn to(source: &Source, flags: &RepositoryArgs, session: &Session) -> Result<Self> {
+    pub async fn to(source: &SourceClaim, flags: &RepositoryArgs, session: &Session) -> Result<Self> {
         let is_administrator = controller::is_administrator(session).await?;
         let access = if flags.repository.is_some() {
             let home = if is_administrator {

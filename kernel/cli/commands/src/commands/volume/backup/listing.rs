@@ -2,7 +2,7 @@
 use super::{
     access::Access,
     controller::{self, Waiting},
-    repository::{RepositoryArgs, Source},
+    repository::{RepositoryArgs, SourceClaim},
 };
 use crate::{
     any_object::{METADATA, SPEC},
@@ -98,7 +98,7 @@ pub async fn print(args: &ListArgs, session: &Session) -> Result<()> {
     if !matches!(format, Format::Table | Format::Json | Format::Yaml) {
         bail!("unsupported output format: use json or yaml");
     }
-    let source = Source::parse(&args.claim, session)?;
+    let source = SourceClaim::parse(&args.claim, session)?;
     let access = Access::to(&source, &args.repository, session).await?;
     let backups = backups(&source, &access, session).await?;
     if has_hidden_backups(&source, &access, session).await? {
@@ -131,7 +131,7 @@ pub async fn print(args: &ListArgs, session: &Session) -> Result<()> {
 }
 
 /// Returns the backups of a claim, the oldest first.
-pub async fn backups(source: &Source, access: &Access, session: &Session) -> Result<Vec<Backup>> {
+pub async fn backups(source: &SourceClaim, access: &Access, session: &Session) -> Result<Vec<Backup>> {
     if access.is_closed {
         return Ok(remembered(&memory(source, access, session).await?));
     }
@@ -172,7 +172,7 @@ pub async fn backups(source: &Source, access: &Access, session: &Session) -> Res
     Ok(backups)
 }
 
-async fn memory(source: &Source, access: &Access, session: &Session) -> Result<Memory> {
+async fn memory(source: &SourceClaim, access: &Access, session: &Session) -> Result<Memory> {
     let name = repository_name(text(&access.repository, "/url"), &source.claim);
     let repository = session.find(&Key::new(REPOSITORIES, &source.namespace, &name)).await?;
     let repository = repository.with_context(|| {
@@ -185,12 +185,12 @@ async fn memory(source: &Source, access: &Access, session: &Session) -> Result<M
 }
 
 /// Returns whether the repository has backups that [`backups`] does not show to this user.
-pub async fn has_hidden_backups(source: &Source, access: &Access, session: &Session) -> Result<bool> {
+pub async fn has_hidden_backups(source: &SourceClaim, access: &Access, session: &Session) -> Result<bool> {
     Ok(access.is_closed && memory(source, access, session).await?.has_earlier_backups)
 }
 
 /// Returns the URL of each BackupRepository of a claim, with the backups that it remembers.
-pub async fn remembered_by_repository(source: &Source, session: &Session) -> Result<Vec<(String, Vec<Backup>)>> {
+pub async fn remembered_by_repository(source: &SourceClaim, session: &Session) -> Result<Vec<(String, Vec<Backup>)>> {
     let all = controller::list(REPOSITORIES, &source.namespace, session).await?;
     let own = all.iter().filter(|one| one.text("/spec/claimName") == source.claim);
     own.map(|one| Ok((one.text("/spec/url").to_owned(), remembered(&Memory::of(&one.value)?))))

@@ -190,12 +190,12 @@ impl RepositoryArgs {
 }
 
 /// A claim that was backed up.
-pub struct Source {
+pub struct SourceClaim {
     pub namespace: String,
     pub claim: String,
 }
 
-impl Source {
+impl SourceClaim {
     /// Reads `CLAIM` or `NAMESPACE/CLAIM`.
     pub fn parse(text: &str, session: &Session) -> Result<Self> {
         let text = text.strip_prefix("pvc/").unwrap_or(text);
@@ -205,7 +205,7 @@ impl Source {
             is_valid,
             "{text:?} is no name of a claim: expected CLAIM or NAMESPACE/CLAIM"
         );
-        Ok(Source {
+        Ok(SourceClaim {
             namespace: namespace.to_owned(),
             claim: claim.to_owned(),
         })

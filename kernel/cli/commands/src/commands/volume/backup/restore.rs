@@ -4,7 +4,7 @@ use super::{
     choice::{check_latest, check_other, choose, lacks_history},
     controller::{self, Waiting},
     listing::{self, Backup},
-    repository::{RepositoryArgs, Source},
+    repository::{RepositoryArgs, SourceClaim},
 };
 use crate::{
     any_object::{METADATA, SPEC},
@@ -78,8 +78,8 @@ impl RestoreArgs {
         name.strip_prefix("pvc/").unwrap_or(name)
     }
 
-    fn source(&self, session: &Session) -> Result<Source> {
-        Source::parse(self.from.as_deref().unwrap_or(self.name()), session)
+    fn source(&self, session: &Session) -> Result<SourceClaim> {
+        SourceClaim::parse(self.from.as_deref().unwrap_or(self.name()), session)
     }
 
     /// Returns this restore as a command that can be pasted, without --backup.
@@ -107,7 +107,7 @@ impl RestoreArgs {
 /// A restore that has passed all checks, and has not begun.
 pub(super) struct Prepared {
     pub backup: Backup,
-    source: Source,
+    source: SourceClaim,
     access: Access,
     spec: Value,
 }
@@ -199,7 +199,7 @@ pub(super) async fn prepare(args: &RestoreArgs, session: &Session) -> Result<Pre
 /// Returns the backup that the flags name, or else the latest.
 async fn chosen_backup(
     claim: Option<&Doc>,
-    source: &Source,
+    source: &SourceClaim,
     access: &Access,
     args: &RestoreArgs,
     session: &Session,
@@ -231,7 +231,7 @@ fn has_volume(claim: &Doc) -> bool {
 /// Fails if the cluster knows a reason why the user may not want the latest of these backups.
 async fn check_unasked(
     backups: &[Backup],
-    source: &Source,
+    source: &SourceClaim,
     access: &Access,
     args: &RestoreArgs,
     session: &Session,
@@ -343,7 +343,7 @@ async fn check_claim(claim: &Doc, args: &RestoreArgs, session: &Session) -> Resu
 async fn template(
     backup: &Backup,
     claim: Option<&Doc>,
-    source: &Source,
+    source: &SourceClaim,
     args: &RestoreArgs,
     session: &Session,
 ) -> Result<Value> {
