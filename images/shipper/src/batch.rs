@@ -236,6 +236,7 @@ impl Batch {
         if self.items.is_empty() {
             line.time.clone_into(&mut self.time);
         }
+
         let out = &mut self.bytes;
         let head = match self.items.last() {
             Some(last) if out[last.head.clone()] == *source.head.as_bytes() => last.head.clone(),
@@ -244,6 +245,7 @@ impl Batch {
                 out.len() - source.head.len()..out.len()
             }
         };
+
         let first_byte = out.len();
         let parsed = Fields::of(if self.parses_json { line.text } else { b"" });
         let written = match self.protocol {
@@ -253,6 +255,7 @@ impl Batch {
         };
         // Writes to a vector do not fail.
         let fields = written.unwrap_or(first_byte..first_byte);
+
         let end_of_labels = match self.protocol {
             Protocol::Otlp => head.end - END_OF_RESOURCE.len(),
             Protocol::Elasticsearch | Protocol::Loki => out.len() - END_OF_LINE,
@@ -280,11 +283,13 @@ impl Batch {
         {
             return &self.bytes[first.line.start..last.line.end];
         }
+
         let (open, comma, end_of_group, close) = match self.protocol {
             Protocol::Elasticsearch => ("", "", "", ""),
             Protocol::Loki => (r#"{"streams":["#, ",", "]}", "]}"),
             Protocol::Otlp => (r#"{"resourceLogs":["#, ",", "]}]}", "]}"),
         };
+
         out.clear();
         out.reserve(self.bytes.capacity());
         out.extend_from_slice(open.as_bytes());

@@ -54,6 +54,7 @@ impl Labels {
         let may_ask = self
             .failures
             .is_none_or(|(first, last)| now - last > (last - first).min(MAX_AGE));
+
         if !is_fresh && may_ask && self.not_before.is_none_or(|time| now >= time) {
             match self.fetch(origin, host) {
                 Ok(labels) => {
@@ -71,6 +72,7 @@ impl Labels {
                 }
             }
         }
+
         let known = self.known.get(origin.uid).map(|(labels, _)| labels.clone());
         let has_waited = self.failures.is_some_and(|(first, _)| now - first >= MAX_WAIT);
         known.or(has_waited.then(PodLabels::new))

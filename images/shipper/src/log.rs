@@ -222,6 +222,7 @@ impl Log {
                 segment.mark_removed();
             }
         }
+
         let mut has_gap = false;
         if let Some(progress) = self.resume.take() {
             self.joiner.nanos = progress.nanos;
@@ -246,6 +247,7 @@ impl Log {
                 None => has_gap = !files.is_empty(),
             }
         }
+
         self.segments.extend(files);
         has_gap
     }
@@ -268,6 +270,7 @@ impl Log {
             return Ok(false);
         };
         let chunk = read_at(&mut segment.file, segment.offset, buffer)?;
+
         let mut start = 0;
         let mut wants_more = true;
         for end in memchr::memchr_iter(b'\n', chunk) {
@@ -285,12 +288,14 @@ impl Log {
                 break;
             }
         }
+
         let gets_no_end = chunk.len() == CHUNK || is_rotated || segment.removed.is_some();
         if start == 0 && gets_no_end && !chunk.is_empty() {
             counts.malformed += 1;
             start = chunk.len();
         }
         segment.offset += start as u64;
+
         if start == 0 && is_rotated {
             self.segments.pop_front();
         } else if start == 0 {

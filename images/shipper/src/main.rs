@@ -57,9 +57,11 @@ fn settings() -> Result<Settings, String> {
         "otlp" => Protocol::Otlp,
         other => return Err(format!("PROTOCOL is {other:?}: expected elasticsearch, loki or otlp")),
     };
+
     if !has_logs_of(&required("POD_UID")?).map_err(|error| format!("cannot read {LOGS}: {error}"))? {
         return Err("this node keeps its logs elsewhere: give `sampan logs ship` the node's --log-dir".to_owned());
     }
+
     Ok(Settings {
         logs: LOGS.into(),
         state: "/var/lib/log-shipper/state.json".into(),

@@ -72,11 +72,13 @@ impl Input {
         if let Err(error) = self.logs.scan(&mut self.counts) {
             self.problem = Some(format!("cannot read {error}"));
         }
+
         let entries = &mut self.logs.entries;
         while entries.values().map(|entry| entry.log.removed_bytes()).sum::<u64>() > self.max_removed {
             let Some(largest) = entries.values_mut().max_by_key(|entry| entry.log.removed_bytes()) else {
                 return;
             };
+
             let mut dropped = 0;
             let read = largest.log.read(&mut self.buffer, &mut self.counts, &mut |_| {
                 dropped += 1;
@@ -87,6 +89,7 @@ impl Input {
                 largest.has_ended = true;
             }
             self.counts.dropped += dropped;
+
             // The next step reports a failure.
             let _ = largest.delete_read_files();
             if !matches!(read, Ok(true)) {
@@ -120,8 +123,10 @@ pub struct Shipper<H> {
 
 impl<H: Host> Shipper<H> {
     pub fn new(settings: Settings, host: H) -> Self {
-        let (State { logs, counts }, now) = (State::load(&settings.state), host.now());
+        let State { logs, counts } = State::load(&settings.state);
+        let now = host.now();
         let handover = Handover::beside(&settings.state);
+
         Shipper {
             host,
             input: Input {
@@ -217,6 +222,7 @@ impl<H: Host> Shipper<H> {
         };
         entry.is_due = false;
         let Some(origin) = Origin::of(name) else { return };
+
         // The labels of a quiet pod are read in advance, since it may be deleted right after its first line.
         if !entry.log.has_input() && !entry.is_removed && self.labels.knows(origin.uid) {
             return;
@@ -225,12 +231,14 @@ impl<H: Host> Shipper<H> {
             return;
         };
         let source = LogSource::new(self.receiver.protocol, origin, &self.node, &labels);
+
         self.reads += 1;
         let start = Rc::new(Start {
             log: name.clone(),
             progress: entry.log.progress(),
             read: self.reads,
         });
+
         let mut take = |line: &Line<'_>| {
             batch.push(&source, &start, line);
             !batch.is_full()
@@ -242,6 +250,7 @@ impl<H: Host> Shipper<H> {
                 input.counts.gaps += u64::from(entry.is_removed);
             }
         }
+
         entry.has_ended = entry.is_removed && !entry.is_due;
         entry.log.flush(entry.has_ended || is_crowded, &mut |line| {
             batch.push(&source, &start, line)

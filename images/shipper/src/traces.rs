@@ -105,6 +105,7 @@ impl Traces {
         if !self.is_enabled {
             return take(line);
         }
+
         // The other stream's entry ends too, since the log may never be idle.
         for stream in 0..self.open.len() {
             if self.open[stream]
@@ -114,6 +115,7 @@ impl Traces {
                 self.end(stream, take);
             }
         }
+
         let text = line.text.strip_suffix(b"\r").unwrap_or(line.text);
         if let Some(entry) = &mut self.open[line.stream]
             && entry.lines < MAX_LINES
@@ -122,9 +124,12 @@ impl Traces {
         {
             entry.text.push(b'\n');
             entry.text.extend_from_slice(line.text);
-            (entry.last, entry.lines, entry.expected) = (line.position, entry.lines + 1, expected);
+            entry.last = line.position;
+            entry.lines += 1;
+            entry.expected = expected;
             return;
         }
+
         self.end(line.stream, take);
         self.open[line.stream] = Some(Entry {
             time: line.time.to_vec(),

@@ -34,11 +34,13 @@ fn serve(stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let mut writer = stream.try_clone()?;
     let mut reader = BufReader::new(stream);
+
     loop {
         let mut request = String::new();
         if reader.read_line(&mut request)? == 0 {
             return Ok(());
         }
+
         let mut close = false;
         loop {
             let mut header = String::new();
@@ -47,6 +49,7 @@ fn serve(stream: TcpStream) -> std::io::Result<()> {
             }
             close |= header.trim().eq_ignore_ascii_case("connection: close");
         }
+
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let body = format!("hello from the container {}\n", host.trim());
         let connection = if close { "close" } else { "keep-alive" };

@@ -169,6 +169,7 @@ fn overridden(
     if policy.spec.propagate_deps == Some(false) {
         return Ok(items);
     }
+
     let changed = items
         .iter()
         .zip(templates)

@@ -30,15 +30,18 @@ pub fn write(policy: &Key, member: &MemberCluster, content: Content, plan: &mut 
         member.work.iter().for_each(|work| plan.delete(work));
         return Ok(());
     }
+
     let cluster = member.cluster.name();
     // The workloads are last, and the other objects mostly stay for their sake.
     let reason = |item: &Item| item.retained.as_ref().map(|reason| format!("{}: {reason}", item.id));
     let reason = content.items.iter().rev().find_map(reason);
+
     let spec = spec(content, member);
     if spec != *member.spec() && spec.to_string().len() > MAX_SPEC_BYTES {
         let message = format!("{cluster}: the objects have over 1.5 MB together: divide them among several policies");
         return Err(Problem::new("TooLarge", &message));
     }
+
     let mut labels = json!({CLUSTER: cluster, POLICY_NAMESPACE: policy.namespace});
     if let Some(work) = &member.work {
         labels[RETAINS] = json!(reason.as_ref().map(|_| &policy.namespace));

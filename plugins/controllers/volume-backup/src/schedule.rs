@@ -236,7 +236,8 @@ impl Round<'_> {
         if last.time < record.last_backup_time && !is_running {
             record.generation = 0;
         }
-        (record.last_backup, record.last_backup_time) = (last.id, last.time);
+        record.last_backup = last.id;
+        record.last_backup_time = last.time;
         record.progress = memory.progress;
     }
 
@@ -289,8 +290,10 @@ impl Round<'_> {
 
         let has_failed = backup.phase() == "Failed";
         let is_empty = !has_failed && status["backup"].is_null();
-        (record.attempt_time, record.attempt_end_time) = (time::format(backup.created_ms()), time::format(self.now_ms));
-        (record.generation, record.message) = (generation, message.to_owned());
+        record.attempt_time = time::format(backup.created_ms());
+        record.attempt_end_time = time::format(self.now_ms);
+        record.generation = generation;
+        record.message = message.to_owned();
         record.failures = if has_failed { record.failures + 1 } else { 0 };
         record.empty_attempts = if is_empty { record.empty_attempts + 1 } else { 0 };
         if has_failed {

@@ -103,7 +103,8 @@ impl Owner<'_> {
     }
 
     fn problem(&self) -> Option<(&'static str, String)> {
-        let (Key { namespace, name, .. }, claim) = (&self.object.key, &self.spec.claim_name);
+        let Key { namespace, name, .. } = &self.object.key;
+        let claim = &self.spec.claim_name;
         let check = &self.memory.check;
         let cleanup = &self.memory.cleanup;
         if let Some(loss) = &self.loss {

@@ -63,13 +63,7 @@ impl Owner<'_> {
     fn note_save(&mut self, task: &Task, backup: &Object, result: Result<Report, String>) {
         let status = match result {
             Ok(Report { is_empty: true, .. }) => {
-                if self.memory.attempt == backup.uid() {
-                    self.memory.attempt.clear();
-                }
-                let earlier = self.memory.backups.iter_mut();
-                for saved in earlier.filter(|saved| backup.spec()["claimUid"] == saved.claim_uid) {
-                    saved.is_emptied = true;
-                }
+                self.note_empty(backup);
                 json!({"phase": "Succeeded", "message": "the volume is empty, so nothing was saved"})
             }
             Ok(Report {
@@ -84,18 +78,32 @@ impl Owner<'_> {
                 json!({"phase": "Succeeded", "backup": id, "message": message})
             }
             Ok(_) => json!({"phase": "Failed", "message": "restic has named no backup"}),
-            Err(cause) => {
-                let cause = match cause
-                    .split_once(NO_MOMENT)
-                    .and_then(|(_, rest)| rest.split_once("\": "))
-                {
-                    Some((_, why)) => backup::choices(why, &self.object.key.namespace, &self.spec.claim_name),
-                    None => cause,
-                };
-                json!({"phase": "Failed", "message": cause})
-            }
+            Err(cause) => json!({"phase": "Failed", "message": self.with_remedy(cause)}),
         };
         self.plan.patch_status(backup, status);
+    }
+
+    /// Notes a save that has found no file, and so has left no snapshot.
+    fn note_empty(&mut self, backup: &Object) {
+        if self.memory.attempt == backup.uid() {
+            self.memory.attempt.clear();
+        }
+
+        let earlier = self.memory.backups.iter_mut();
+        for saved in earlier.filter(|saved| backup.spec()["claimUid"] == saved.claim_uid) {
+            saved.is_emptied = true;
+        }
+    }
+
+    /// Returns the cause of a failed save, with the user's choices if no copy of one moment was possible.
+    fn with_remedy(&self, cause: String) -> String {
+        let details = cause
+            .split_once(NO_MOMENT)
+            .and_then(|(_, rest)| rest.split_once("\": "));
+        match details {
+            Some((_, why)) => backup::choices(why, &self.object.key.namespace, &self.spec.claim_name),
+            None => cause,
+        }
     }
 
     /// Adds a backup to those that should exist, and returns the words for it.

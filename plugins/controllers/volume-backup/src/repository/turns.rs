@@ -147,7 +147,8 @@ impl Owner<'_> {
         let result = match self.advance(&mut task, &key, job.as_ref(), backup.as_ref()) {
             Ok(Outcome::Pending(progress)) => {
                 self.plan.requeue_after(&self.object.key, TICK_MS);
-                (self.memory.progress, self.memory.task) = (progress, Some(task));
+                self.memory.progress = progress;
+                self.memory.task = Some(task);
                 return;
             }
             Ok(Outcome::Succeeded(message)) => Ok(Report::parse(&message)),
@@ -190,7 +191,8 @@ impl Owner<'_> {
                 if let Some(obstacle) = self.obstacle(task) {
                     return Ok(Outcome::Pending(obstacle));
                 }
-                (task.stage, task.time) = (Stage::Starting, time::format(self.now_ms));
+                task.stage = Stage::Starting;
+                task.time = time::format(self.now_ms);
             }
             (Stage::Starting, _) if elapsed_ms > CREATION_TIMEOUT_MS => {
                 return Err(jobs::refused(&format!("the Job {}", key.name), &key.namespace));
