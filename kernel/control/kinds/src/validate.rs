@@ -6,7 +6,7 @@ use crate::{
     type_table::Scope,
 };
 use sampan_api::{ApiError, Cause, KindInfo, Meta, Object, Reason, is_name, rbac, rpc::FieldValidation};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::HashMap;
 
 /// Parses and validates a manifest. Returns warnings about accepted but suspicious fields.
@@ -129,7 +129,11 @@ pub fn planned_status(
 ) -> Result<(), ApiError> {
     let check = |status: &Value| {
         let mut causes = Causes::default();
-        go_types::check_status(kind, status, &mut causes);
+        if go_types::has_type(kind) {
+            go_types::check_status(kind, status, &mut causes);
+        } else {
+            causes.0 = schema::check(kind, &json!({ "status": status })).wrong_types;
+        }
         if causes.0.is_empty() {
             return Ok(());
         }

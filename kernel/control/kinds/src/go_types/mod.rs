@@ -11,7 +11,13 @@ pub(crate) use equivalence::{align_document, is_same_template, keep_stored};
 pub(crate) use normalize::normalize;
 
 use crate::Document;
+use sampan_api::KindInfo;
 use table::{Field, Table};
+
+/// Returns false for the kinds that Kubernetes does not have.
+pub(crate) fn has_type(kind: &KindInfo) -> bool {
+    Table::get().find(kind.api_version, kind.kind).is_some()
+}
 
 /// Returns the fields of a document's kind, without the metadata. Custom kinds and Sampan's own have none.
 fn fields_of(document: &Document) -> impl Iterator<Item = (&'static str, Field)> + use<> {

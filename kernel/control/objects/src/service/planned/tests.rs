@@ -57,6 +57,18 @@ fn equal_specs_become_equal_pods_and_every_pod_is_checked() {
 }
 
 #[test]
+fn the_status_of_one_of_our_own_kinds_keeps_its_types() {
+    let check = |status: Value| {
+        let merge = Operation::MergeStatus(json!({ "status": status }));
+        check_write(&mut Write::new(features::key(), merge), &cluster())
+    };
+
+    check(json!({"defaults": null})).unwrap();
+    let wrong = check(json!({"defaults": "yes"})).unwrap_err();
+    assert_eq!(wrong.causes[0].field, "status.defaults");
+}
+
+#[test]
 fn a_merged_object_is_complete() {
     let state = cluster();
     let spec = json!({"selector": {"matchLabels": {"app": "a"}}, "template": {"metadata": {"labels": {"app": "a"}},
