@@ -1,6 +1,5 @@
 //! The columns of HorizontalPodAutoscalers.
 use super::validation::{metric_source, target_of};
-use crate::FieldValue;
 use sampan_api::views::{
     ContainerResourceMetricSource, CrossVersionObjectReference, HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec,
     MetricTarget, ObjectMetricSource, ResourceMetricSource, ResourceMetricStatus,
@@ -25,11 +24,7 @@ pub(crate) const COLUMNS: &[Column] = &[
     NAME,
     standard("REFERENCE", |o, _| reference(spec(o).scale_target_ref().json())),
     standard("TARGETS", |o, _| targets(o)),
-    standard("MINPODS", |o, _| {
-        spec(o).json()[HorizontalPodAutoscalerSpec::MIN_REPLICAS]
-            .number()
-            .to_string()
-    }),
+    standard("MINPODS", |o, _| spec(o).min_replicas().to_string()),
     standard("MAXPODS", |o, _| spec(o).max_replicas().to_string()),
     standard("REPLICAS", |o, _| {
         HorizontalPodAutoscaler::new(o).status().current_replicas().to_string()

@@ -84,7 +84,7 @@ fn host_ports(path: &str, spec: PodSpec<'_>, causes: &mut Causes) {
         for (number, port) in container.ports().iter().enumerate() {
             let Some(on_host) = host_port(port) else { continue };
             let field = format!("{path}.{place}.ports[{number}].hostPort");
-            let protocol = port.json()[ContainerPort::PROTOCOL].as_str().unwrap_or("TCP");
+            let protocol = port.protocol();
 
             if spec.host_network() && port.container_port() != on_host {
                 let given = &port.json()[ContainerPort::CONTAINER_PORT];
@@ -239,6 +239,13 @@ mod tests {
                 before,
                 "initContainers[0].ports[0].hostPort".to_owned(),
                 "with hostNetwork",
+            ),
+            (
+                ports(
+                    json!([{"containerPort": 80, "hostPort": 80}, {"containerPort": 81, "hostPort": 80, "protocol": ""}]),
+                ),
+                "containers[0].ports[1].hostPort".to_owned(),
+                "80/TCP is a duplicate",
             ),
             (
                 beside,

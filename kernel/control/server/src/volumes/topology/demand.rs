@@ -380,7 +380,8 @@ fn free_volumes(
 fn is_of_wanted_kind(volume: PersistentVolumeSpec<'_>, wanted: PersistentVolumeClaimSpec<'_>) -> bool {
     let modes = volume.access_modes();
     wanted.storage_class_name() == Some(volume.storage_class_name())
-        && volume.volume_attributes_class_name() == wanted.volume_attributes_class_name()
+        && volume.volume_attributes_class_name().unwrap_or_default()
+            == wanted.volume_attributes_class_name().unwrap_or_default()
         && (volume.volume_mode() == "Block") == (wanted.volume_mode() == "Block")
         && wanted.access_modes().iter().all(|mode| modes.contains(mode))
 }
@@ -398,6 +399,20 @@ mod tests {
                 &json!({"priority": priority, "containers": [], "volumes": volumes}),
             )
             .with_field("status", &json!({"nominatedNodeName": nominated}))
+    }
+
+    #[test]
+    fn an_empty_class_of_attributes_is_none() {
+        let volume = json!({"storageClassName": "a"});
+        let fits = |class: &str| {
+            let claim = json!({"storageClassName": "a", "volumeAttributesClassName": class});
+            is_of_wanted_kind(
+                PersistentVolumeSpec::new(&volume),
+                PersistentVolumeClaimSpec::new(&claim),
+            )
+        };
+
+        assert!(fits("") && !fits("gold"));
     }
 
     #[test]
