@@ -236,9 +236,11 @@ fn a_copy_of_a_built_in_plugin_is_activated_or_only_compared() {
     let policy = include_str!("../../../../plugins/worlds/controller/template/src/lib.rs")
         .replace("\"namespaces\"", "\"replicasets.apps\"");
     fs::write(dir.join("src/lib.rs"), policy).unwrap();
-    dev.until("status of replicasets.apps default/web-");
+    dev.until("change replicasets.apps default/web-");
     assert!(dev.interrupt());
-    assert!(!home.ok("plugin list").contains("dev-") && !home.ok("get replicasets -o yaml").contains("pods:"));
+    assert!(
+        !home.ok("plugin list").contains("dev-") && !home.ok("get replicasets -o yaml").contains("example.com/pods")
+    );
 }
 
 #[test]

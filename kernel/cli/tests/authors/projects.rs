@@ -7,7 +7,7 @@ use std::fs;
 /// Returns a part of what the project of a world answers to the sample of `plugin test`.
 fn expected_answer(world: &str) -> &'static str {
     match world {
-        "controller" => r#"patch the status of namespaces shop {"status":{"pods":2}}"#,
+        "controller" => r#"patch namespaces shop {"metadata":{"annotations":{"example.com/pods":"2"}}}"#,
         "network" => r#""peer":"node-2""#,
         "ingress" => "of host web.shop.apps.example.com",
         "ipam" => "pods shop/web-2: 10.42.0.3",
