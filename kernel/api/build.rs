@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(files, ["proto"])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("sampan.descriptors.bin"), descriptors.encode_to_vec())?;
+
     let services = std::env::var_os("CARGO_FEATURE_RPC").is_some();
     tonic_prost_build::configure()
         .build_client(services)
@@ -27,6 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .codec_path("crate::codec::FittedCodec")
         .bytes(".")
         .compile_fds(descriptors)?;
+
     let code = out.join("sampan.v1.rs");
     let traits = with_native_futures(&std::fs::read_to_string(&code)?);
     std::fs::write(code, traits.ok_or("tonic has generated a trait of an unknown form")?)?;

@@ -27,6 +27,7 @@ pub fn normalize(stored: Option<&Document>, next: &mut Document) {
 fn normalize_value(field: Field, value: &mut Value, drops_zeros: bool) -> bool {
     let field = field.alternative(value);
     let mut changed = false;
+
     match value {
         Value::Array(items) => {
             for item in items {

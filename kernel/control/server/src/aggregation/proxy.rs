@@ -299,6 +299,7 @@ async fn exchange(
     };
     let request = as_user(&Identity::new(AGGREGATOR.to_owned(), vec![MASTERS.to_owned()]), request);
     let request = request.map_err(|error| WebhookError::Config(error.to_string()))?;
+
     let config = spec.client_config();
     let exchange = async {
         let (response, lease) = webhooks.send_to_extension(&config, request).await?;

@@ -59,6 +59,7 @@ impl Failures {
             let Some(Peer { id, .. }) = Peer::of(&member) else {
                 continue;
             };
+
             let is_own = id == status.member;
             let serves = is_own || status.serving.contains(&id);
             let failures = if serves {
@@ -67,6 +68,7 @@ impl Failures {
                 before.get(&id).map_or(1, |count| count.saturating_add(1))
             };
             self.0.insert(id, failures);
+
             let mut progress = status.progress.iter().filter(|progress| progress.member == id);
             let has_caught_up = is_own || progress.any(|progress| progress.matched + CAUGHT_UP >= status.last_index);
             let was_unavailable = is_unavailable(&member);

@@ -27,7 +27,9 @@ pub fn correct(
     builtin: &BuiltinPlugin,
     config: &Value,
 ) -> Result<Option<Correction>, ApiError> {
-    let (mut known, mut patch, mut removed) = (config.clone(), Map::new(), Vec::new());
+    let mut known = config.clone();
+    let mut patch = Map::new();
+    let mut removed = Vec::new();
     loop {
         let limits = engine.limits(builtin.world);
         let reason = match engine.load(builtin.world, builtin.bytes, &known, limits) {
@@ -35,6 +37,7 @@ pub fn correct(
             Err(error) if error.passes() => return Err(ApiError::unavailable(error.to_string())),
             _ => break,
         };
+
         let value = match known.as_object_mut() {
             Some(fields) => {
                 // The message of the SDK's `check_keys`. A wrong value of a known key is for the operator to correct.
@@ -51,9 +54,11 @@ pub fn correct(
         let value: String = value.to_string().chars().take(MAX_VALUE).collect();
         removed.push(format!("{reason} (its value was {value})"));
     }
+
     if removed.is_empty() {
         return Ok(None);
     }
+
     let message = format!(
         "an upgrade removed from the configuration what the plugin now refuses: {}",
         removed.join("; ")

@@ -46,7 +46,7 @@ struct CachedChannel {
 
 /// A node and the connection to its agent.
 #[derive(Clone)]
-pub struct Node {
+pub struct NodeClient {
     pub name: String,
     address: String,
     pub channel: Channel,
@@ -70,7 +70,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// If its status has no address.
-    pub fn node(&self, object: &Object) -> Result<Node, ApiError> {
+    pub fn node(&self, object: &Object) -> Result<NodeClient, ApiError> {
         let name = object.metadata.name.clone();
         let status = object.field_value("status");
         let boot_id = NodeStatus::new(&status).node_info().boot_id();
@@ -102,7 +102,7 @@ impl NodeClients {
         let client = RuntimeClient::new(channel.clone())
             .max_decoding_message_size(MAX_CHUNK_BYTES)
             .max_encoding_message_size(MAX_CHUNK_BYTES);
-        Ok(Node {
+        Ok(NodeClient {
             name,
             address,
             channel,
@@ -110,7 +110,7 @@ impl NodeClients {
         })
     }
 
-    pub fn node_named(&self, name: &str) -> Result<Node, ApiError> {
+    pub fn node_named(&self, name: &str) -> Result<NodeClient, ApiError> {
         let key = Key::new("nodes", "", name);
         let object = self.replica.snapshot().require(&key)?;
         self.node(&object)
@@ -135,12 +135,12 @@ impl NodeClients {
         Ok(nodes.collect())
     }
 
-    pub fn node_of_pod(&self, namespace: &str, pod: &str) -> Result<Node, ApiError> {
+    pub fn node_of_pod(&self, namespace: &str, pod: &str) -> Result<NodeClient, ApiError> {
         self.place_of_pod(namespace, pod).map(|(node, _)| node)
     }
 
     /// Returns a pod's node, and whether the pod uses the host network.
-    pub fn place_of_pod(&self, namespace: &str, pod: &str) -> Result<(Node, bool), ApiError> {
+    pub fn place_of_pod(&self, namespace: &str, pod: &str) -> Result<(NodeClient, bool), ApiError> {
         let namespace = if namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE
         } else {
@@ -192,7 +192,7 @@ pub fn address(status: &serde_json::Value) -> Option<String> {
     Some(std::net::SocketAddr::new(ip, port).to_string())
 }
 
-impl Node {
+impl NodeClient {
     /// Converts a call's error; an unreachable node is reported as such.
     pub fn explain(&self, status: Status) -> ApiError {
         // Errors of the agent have details; one without comes from the connection.
@@ -233,7 +233,7 @@ impl Node {
 }
 
 /// A node's name, and its connection or why there is none.
-pub type NodeOrError = (String, Result<Node, ApiError>);
+pub type NodeOrError = (String, Result<NodeClient, ApiError>);
 
 pub fn no_node() -> ApiError {
     ApiError::unavailable("the cluster has no node yet: let a machine join with `sampan join`")

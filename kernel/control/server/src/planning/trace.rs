@@ -12,7 +12,7 @@ pub const SLICES: &str = "endpointslices.discovery.k8s.io";
 
 /// The change of a count since the fork began, and its lowest value after any commit.
 #[derive(Clone, Copy, Default)]
-pub struct Level {
+pub struct CountChange {
     pub now: i64,
     pub least: i64,
 }
@@ -27,9 +27,9 @@ pub struct Trace {
     /// The objects that the steps have written.
     pub written: BTreeSet<Key>,
     /// The ready pods of each workload whose pods have changed.
-    pub ready_pods: BTreeMap<Key, Level>,
+    pub ready_pods: BTreeMap<Key, CountChange>,
     /// The ready endpoints of each Service whose slices have changed.
-    pub endpoints: BTreeMap<Key, Level>,
+    pub endpoints: BTreeMap<Key, CountChange>,
     /// The workload of each changed pod by its uid. It stays the same when the pod's owners go.
     pub workloads: HashMap<String, Key>,
     /// The last message of each Event that matters, by its object and its reason.

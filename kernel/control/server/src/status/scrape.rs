@@ -127,6 +127,7 @@ fn add_storage(exposition: &mut Exposition, server: &ServerStatus, status: &Repl
         "1 while entries cannot be stored, as on a full disk",
         u64::from(status.stuck.is_some() || server.replica.failure().is_some()),
     );
+
     if let Some(disk) = disk_usage::measure(&server.replica, &server.data) {
         gauge(
             "sampan_disk_used_bytes",
@@ -220,8 +221,10 @@ fn add_plugin_calls(exposition: &mut Exposition, name: &str, server: &ServerStat
     let Some(figures) = server.policies.figures(name) else {
         return;
     };
+
     let mut add = |metric, help, value| exposition.add(metric, help, labels(&[("plugin", name)]), value);
     let seconds = |micros: u64| FloatGauge(micros as f64 / 1e6);
+
     add(
         "sampan_plugin_calls_total",
         "Calls of the plugin",

@@ -1,5 +1,5 @@
 //! The gRPC service for the files of claims. It forwards calls to the node that has the volume.
-use crate::node_clients::{Node, NodeClients, is_ready};
+use crate::node_clients::{NodeClient, NodeClients, is_ready};
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
     ApiError, Key, Object, Operation, Selection, Write,
@@ -120,7 +120,7 @@ impl rpc::volumes_server::Volumes for Volumes {
 
 impl Volumes {
     /// Returns the node that is to mount a claim's volume, and completes the claim's namespace.
-    async fn node_of(&self, named: &mut rpc::VolumeClaim) -> Result<Node, ApiError> {
+    async fn node_of(&self, named: &mut rpc::VolumeClaim) -> Result<NodeClient, ApiError> {
         if named.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut named.namespace);
         }
@@ -195,11 +195,11 @@ pub(super) fn users(claim: &Key, state: &Snapshot) -> Vec<String> {
     users.map(|(key, _)| key.name.to_string()).collect()
 }
 
-fn client(node: &Node) -> VolumesClient<Channel> {
+fn client(node: &NodeClient) -> VolumesClient<Channel> {
     VolumesClient::new(node.channel.clone())
 }
 
-pub(super) fn explain(node: &Node, status: Status) -> ApiError {
+pub(super) fn explain(node: &NodeClient, status: Status) -> ApiError {
     if status.code() == Code::Unimplemented {
         return ApiError::bad_request(format!(
             "node \"{}\" runs a version of Sampan without this call: upgrade it",

@@ -2,7 +2,7 @@
 //!
 //! A node that is not ready is left out, with a warning in the response's metadata. One that fails does not stop the others.
 use crate::{
-    node_clients::{Node, NodeClients, no_node},
+    node_clients::{NodeClient, NodeClients, no_node},
     nodes::image_sources::loaded,
 };
 use futures::{
@@ -33,7 +33,7 @@ type Progress = Pin<Box<dyn Stream<Item = Result<rpc::ImageProgress, Failure>> +
 
 /// The nodes of a call.
 struct Targets {
-    nodes: Vec<Node>,
+    nodes: Vec<NodeClient>,
     /// Nodes that are not ready.
     left_out: Vec<Failure>,
 }
@@ -155,7 +155,7 @@ pub async fn pull(
 }
 
 /// Adds the node's name to its progress and to its error.
-fn progress(node: Node, stream: Streaming<rpc::ImageProgress>) -> Progress {
+fn progress(node: NodeClient, stream: Streaming<rpc::ImageProgress>) -> Progress {
     Box::pin(stream.map(move |update| match update {
         Ok(update) => Ok(rpc::ImageProgress {
             node: node.name.clone(),

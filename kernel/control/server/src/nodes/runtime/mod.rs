@@ -4,7 +4,7 @@ mod images;
 mod proxy;
 mod trace;
 
-use crate::node_clients::{Node, NodeClients, no_node};
+use crate::node_clients::{NodeClient, NodeClients, no_node};
 use futures::{StreamExt, future::BoxFuture, stream};
 use sampan_admission::Admission;
 use sampan_api::{ApiError, Key, rpc};
@@ -27,8 +27,8 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 async fn ask_each<T, F>(
     clients: &NodeClients,
     name: &str,
-    ask: impl Fn(Node) -> F,
-) -> Result<(Vec<(Node, T)>, Vec<rpc::NodeProblem>), ApiError>
+    ask: impl Fn(NodeClient) -> F,
+) -> Result<(Vec<(NodeClient, T)>, Vec<rpc::NodeProblem>), ApiError>
 where
     F: Future<Output = RpcResult<T>>,
 {
@@ -47,9 +47,9 @@ where
 }
 
 async fn ask_all<T, F>(
-    nodes: Vec<(String, Result<Node, ApiError>)>,
-    ask: impl Fn(Node) -> F,
-) -> (Vec<(Node, T)>, Vec<rpc::NodeProblem>)
+    nodes: Vec<(String, Result<NodeClient, ApiError>)>,
+    ask: impl Fn(NodeClient) -> F,
+) -> (Vec<(NodeClient, T)>, Vec<rpc::NodeProblem>)
 where
     F: Future<Output = RpcResult<T>>,
 {
@@ -167,7 +167,7 @@ impl rpc::runtime_server::Runtime for Runtime {
                 .await
         });
         let (answers, problems) = answers.await?;
-        let of_node = |(node, answer): (Node, rpc::ListImagesResponse)| {
+        let of_node = |(node, answer): (NodeClient, rpc::ListImagesResponse)| {
             answer.images.into_iter().map(move |image| rpc::Image {
                 node: node.name.clone(),
                 ..image

@@ -1,6 +1,6 @@
 //! Finds the node and the port that the subresource `proxy` of a pod, a Service or a node leads to.
 use super::Runtime;
-use crate::node_clients::Node;
+use crate::node_clients::NodeClient;
 use http::Method;
 use rand::seq::IteratorRandom;
 use sampan_api::{
@@ -30,7 +30,7 @@ pub async fn resolve(
     method: Option<&Method>,
     target: &rpc::ProxyTarget,
     first: &mut rpc::PortForwardRequest,
-) -> Result<Node, ApiError> {
+) -> Result<NodeClient, ApiError> {
     let namespace = match target.resource.as_str() {
         "nodes" => "",
         "pods" | "services" => &first.namespace,

@@ -201,12 +201,14 @@ impl Workload<'_> {
                 .messages
                 .contains_key(&(key.clone(), "Preempted".to_owned()))
         };
-        let (preempted, (blocked, why)) = (names(self.removed().filter(is_preempted)), &self.pods.blocked);
         let mut effects = Vec::new();
+
+        let preempted = names(self.removed().filter(is_preempted));
         if !preempted.is_empty() {
             let what = format!("{} preempted", count_pods(preempted.len()));
             effects.push(Finding::harm(self.key, "Preempted", what).of_pods(preempted));
         }
+
         let stranded = names(self.removed().filter(|pod| self.is_awaited_in_vain(pod)));
         if !stranded.is_empty() {
             let what = format!("the deletion of {} does not end", count_pods(stranded.len()));
@@ -216,6 +218,8 @@ impl Workload<'_> {
                     .of_pods(stranded),
             );
         }
+
+        let (blocked, why) = &self.pods.blocked;
         if !blocked.is_empty() {
             let what = format!("the eviction of {} is blocked", count_pods(blocked.len()));
             effects.push(

@@ -1,6 +1,6 @@
 //! The Services that lose all endpoints, for good or for a while.
 use super::finding::Finding;
-use crate::planning::trace::{Level, SLICES, Trace, ready_endpoints};
+use crate::planning::trace::{CountChange, SLICES, Trace, ready_endpoints};
 use sampan_api::{
     Key, Object, Selection,
     pod_model::well_known::SERVICE_NAME,
@@ -30,7 +30,7 @@ pub fn effects(trace: &Trace, state: &Snapshot) -> Vec<Finding> {
         let service = state
             .get(key)
             .filter(|service| service.metadata.deletion_timestamp.is_none())?;
-        let Level { now, least } = trace.endpoints.get(key).copied().unwrap_or_default();
+        let CountChange { now, least } = trace.endpoints.get(key).copied().unwrap_or_default();
         let before = before.get(key).copied().unwrap_or(0);
         let selects = !ServiceSpec::new(&service.field_value("spec")).selector().is_empty();
         match (before, before + least, before + now) {

@@ -13,10 +13,12 @@ pub fn document(key: &Key, state: &Snapshot) -> Option<Arc<Object>> {
     if &*key.resource != RESOURCE {
         return None;
     }
+
     let kinds = kinds::all().iter().filter(|kind| *kind.api_version == *key.name);
     let mut resources: Vec<Value> = kinds
         .map(|kind| json!({"name": kind.plural, "kind": kind.kind, "namespaced": kind.namespaced}))
         .collect();
+
     // The garbage collector must also find out that the objects of a definition are gone with it.
     let group = definition::group_of(&key.name);
     let removed = state.removed_kinds_in(group);
@@ -32,6 +34,7 @@ pub fn document(key: &Key, state: &Snapshot) -> Option<Arc<Object>> {
     if resources.is_empty() {
         return None;
     }
+
     let mut document = Object {
         api_version: "v1".to_owned(),
         kind: RESOURCE.to_owned(),

@@ -1,6 +1,6 @@
 //! Asks all nodes if they have switched to a plugin that was activated.
 use super::Plugins;
-use crate::node_clients::Node;
+use crate::node_clients::NodeClient;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
@@ -31,7 +31,7 @@ impl Plugins {
     }
 }
 
-async fn ask(node: Result<Node, ApiError>, request: ActivationRequest) -> Result<NodeActivation, ApiError> {
+async fn ask(node: Result<NodeClient, ApiError>, request: ActivationRequest) -> Result<NodeActivation, ApiError> {
     let node = node?;
     let mut client = NodePluginsClient::new(node.channel.clone());
     node.answer(NODE_TIMEOUT, client.get_activation(request)).await

@@ -1,7 +1,7 @@
 //! Compares a plugin that runs on nodes with the active one. Each node compares them itself, since only it knows its current
 //! state.
 use super::{Plugins, diff::active_of};
-use crate::node_clients::Node;
+use crate::node_clients::NodeClient;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
@@ -75,7 +75,7 @@ impl Plugins {
     }
 }
 
-async fn compared(node: Result<Node, ApiError>, ask: CompareHereRequest) -> Result<NodeDiff, ApiError> {
+async fn compared(node: Result<NodeClient, ApiError>, ask: CompareHereRequest) -> Result<NodeDiff, ApiError> {
     let node = node?;
     let mut client = NodePluginsClient::new(node.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
     node.answer(NODE_TIMEOUT, client.compare(ask)).await

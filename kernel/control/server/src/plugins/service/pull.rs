@@ -92,6 +92,7 @@ impl Plugins {
         let pulled = self.pull(&spec.image, &credentials).await?;
         let adapted = self.adapt(pulled.bytes.into()).await?;
         let bytes = adapted.map_err(|error| InstallError::Component(error.to_string()))?;
+
         let engine = self.engine.clone();
         let component = bytes.clone();
         let world = spec.world;
@@ -101,14 +102,17 @@ impl Plugins {
             .while_compiling(key, object, tested)
             .await?
             .map_err(|error| InstallError::Component(error.to_string()))?;
+
         let missing = grants::missing_in_spec(world, loaded.access_request(), &spec.grants);
         if !missing.is_empty() {
             return Err(InstallError::Grants(missing.join(" and ")));
         }
+
         let size = bytes.len();
         let status = self
             .aside(move || ready_status(world, &loaded, size, &pulled.image_digest))
             .await?;
+
         // The commit ends the caller's task, and the event must still follow it.
         let plugins = self.clone();
         let key = key.clone();

@@ -29,6 +29,7 @@ pub fn slots_of_tables(
     if !matches!(world, World::Network | World::Ingress) {
         return Vec::new();
     }
+
     let tables = |bytes: &[u8], config: &Value| {
         let loaded = engine.load(world, bytes, config, engine.limits(world)).ok();
         loaded
@@ -42,6 +43,7 @@ pub fn slots_of_tables(
         let bytes = stored.as_deref().or(engine.precompiled().wasm(&spec.digest));
         bytes.is_some_and(|bytes| tables(bytes, &spec.config).iter().any(|table| own.contains(table)))
     };
+
     let all = Selection::of(plugin::RESOURCE);
     let specs = state
         .list(&all)

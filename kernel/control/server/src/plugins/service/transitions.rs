@@ -182,6 +182,7 @@ fn keep_version(
         let message = format!("the version before needs the name \"{name}\", which is taken or too long");
         return Err(invalid(owner, "metadata.name", message));
     }
+
     let is_replaced = successor == Mode::Active;
     let mut kept = copy_of(stored, &name, if is_replaced { Mode::LastGood } else { Mode::Active })?;
     let mut writes = Vec::new();
@@ -193,6 +194,7 @@ fn keep_version(
     } else {
         writes.push(Write::new(key.clone(), Operation::Create(kept)));
     }
+
     let is_displaced = |other: &&SlotPlugin| is_replaced && other.spec.mode == Mode::LastGood && other.key != key;
     let displaced = others.iter().filter(is_displaced);
     writes.extend(displaced.filter_map(|other| other.with_mode(Mode::Standby)));
