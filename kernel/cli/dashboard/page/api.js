@@ -17,8 +17,8 @@
  * @property {Plugin} [plugin]
  * @property {string} [dormantOn] The node of a dormant pod whose container runs.
  */
-/** @typedef {{resource: string, namespace?: string, labels?: string, fields?: string}} Source */
-/** @typedef {{source: Source, columns: string[], rows: Map<string, Row>, synced: boolean, error: string}} List */
+/** @typedef {{resource: string, namespace?: string, labels?: string, fields?: string}} WatchSource */
+/** @typedef {{source: WatchSource, columns: string[], rows: Map<string, Row>, synced: boolean, error: string}} List */
 /** @typedef {{source: number, columns?: string[], rows?: Row[], deleted?: string, synced?: boolean, error?: string}} Change */
 /** @typedef {{outage: string | null}} Heartbeat The reason why the cluster does not answer. */
 
@@ -174,7 +174,7 @@ export class Client {
 
   /**
    * Keeps a list for each source up to date, and calls `show` after changes.
-   * @param {Source[]} sources
+   * @param {WatchSource[]} sources
    * @param {(lists: List[]) => void} show
    */
   watch(sources, show) {

@@ -10,7 +10,7 @@ import { Logs } from "./logs.js";
 import { findingList } from "./problems.js";
 import { href, kindOf, tabs, targetOf } from "./route.js";
 import { Table } from "./table.js";
-/** @import { List, Reference, Source } from "./api.js" */
+/** @import { List, Reference, WatchSource } from "./api.js" */
 /** @import { Container } from "./facts.js" */
 /** @import { Report } from "./problems.js" */
 /** @import { View } from "./route.js" */
@@ -30,7 +30,7 @@ import { Table } from "./table.js";
  * Returns the watches of the view: the object, and for its summary its events and its pods.
  * @param {View} view
  * @param {Details} details
- * @returns {Source[]}
+ * @returns {WatchSource[]}
  */
 function sources(view, { pods }) {
   const { resource, namespace, name, tab } = view.route;

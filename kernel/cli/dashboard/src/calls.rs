@@ -7,7 +7,7 @@ use crate::{
     plugins, problems,
     response::{self, Response},
     search::{self, Search},
-    streams::{self, Source},
+    streams::{self, WatchSource},
 };
 use anyhow::{Context, Result, bail, ensure};
 use sampan_api::{KindInfo, kinds, rpc};
@@ -27,7 +27,7 @@ pub enum Call {
     Context,
     Problems(Scope),
     Watch {
-        sources: Vec<Source>,
+        sources: Vec<WatchSource>,
     },
     Logs(Logs),
     Search(Search),

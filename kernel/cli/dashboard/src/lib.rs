@@ -21,7 +21,7 @@ mod streams;
 mod summaries;
 
 pub use plugins::runs_on_nodes;
-pub use server::Server;
+pub use server::PageServer;
 
 use anyhow::Result;
 use sampan_api::rpc;

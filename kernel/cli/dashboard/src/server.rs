@@ -25,21 +25,21 @@ const MAX_CALL: usize = 16 << 20;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The server of the page.
-pub struct Server {
+pub struct PageServer {
     listener: TcpListener,
     port: u16,
     token: String,
     clusters: Vec<Cluster>,
 }
 
-impl Server {
+impl PageServer {
     /// Listens on a port of 127.0.0.1; 0 is any free one. The page can use the contexts that these flags name.
     ///
     /// # Errors
     /// If the port is not available, or a thread cannot be started.
     pub async fn bind<C: Commands>(port: u16, contexts: Vec<Global>) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
-        Ok(Server {
+        Ok(PageServer {
             port: listener.local_addr()?.port(),
             listener,
             token: format!("{:032x}", rand::random::<u128>()),

@@ -21,7 +21,7 @@ pub const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// The objects of one watch.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Source {
+pub struct WatchSource {
     resource: String,
     /// Empty stands for all.
     namespace: String,
@@ -31,7 +31,7 @@ pub struct Source {
 
 /// Returns lines of JSON, each with the index of its source and one of these: `columns`, which drops earlier rows; `rows`;
 /// `deleted` with a UID; `synced` after the existing rows; `error`. Lines with `outage` are about all sources.
-pub fn watch(sources: Vec<Source>, session: Session) -> Response {
+pub fn watch(sources: Vec<WatchSource>, session: Session) -> Response {
     response::streamed(move |chunks| async move {
         let watches = sources.iter().enumerate().map(|(index, source)| Watch {
             index,
@@ -48,7 +48,7 @@ pub fn watch(sources: Vec<Source>, session: Session) -> Response {
 
 struct Watch<'a> {
     index: usize,
-    source: &'a Source,
+    source: &'a WatchSource,
     session: &'a Session,
     chunks: &'a Chunks,
 }

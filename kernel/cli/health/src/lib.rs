@@ -37,7 +37,7 @@ const TERMINATING: &str = "Terminating";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-enum Level {
+enum Severity {
     /// Somebody has to act.
     Wrong,
     /// Usual for a while, as during a start. It is wrong if a warning explains it, or if it lasts.
@@ -49,7 +49,8 @@ enum Level {
 /// The reason why an object fails or waits.
 #[derive(Clone, Debug, Serialize)]
 pub struct Problem {
-    level: Level,
+    #[serde(rename = "level")]
+    severity: Severity,
     reason: String,
     message: String,
     /// RFC 3339; empty if it is not known.
@@ -60,9 +61,9 @@ pub struct Problem {
 }
 
 impl Problem {
-    fn new(level: Level, reason: &str, message: &str, since: &str) -> Self {
+    fn new(severity: Severity, reason: &str, message: &str, since: &str) -> Self {
         Problem {
-            level,
+            severity,
             reason: reason.to_owned(),
             message: message.to_owned(),
             since: since.to_owned(),
@@ -71,7 +72,7 @@ impl Problem {
     }
 
     fn wrong(reason: &str, message: &str) -> Self {
-        Problem::new(Level::Wrong, reason, message, "")
+        Problem::new(Severity::Wrong, reason, message, "")
     }
 
     fn of_condition(condition: Condition<'_>) -> Self {
@@ -81,7 +82,7 @@ impl Problem {
             condition.type_()
         };
         let since = condition.last_transition_time().unwrap_or_default();
-        Problem::new(Level::Wrong, reason, condition.message(), since)
+        Problem::new(Severity::Wrong, reason, condition.message(), since)
     }
 
     /// Returns the problem of the first of these conditions that has the status.
@@ -91,7 +92,7 @@ impl Problem {
         found.map(Problem::of_condition)
     }
 
-    fn at(self, level: Level) -> Self {
-        Problem { level, ..self }
+    fn at(self, severity: Severity) -> Self {
+        Problem { severity, ..self }
     }
 }

@@ -1,6 +1,6 @@
 //! The rules that need more than an object's own status: its warnings, other objects, and the time.
 use super::{
-    Level, Problem, TERMINATING, UNAVAILABLE,
+    Problem, Severity, TERMINATING, UNAVAILABLE,
     facts::{Detail, Facts, Labels, Reference},
     inventory::{CLASSES, CRON_JOBS, Inventory, SLICES},
     versions::OUTDATED,
@@ -189,12 +189,12 @@ impl<'a> Relations<'a> {
             _ => waited.is_none_or(|waited| self.age(warning) <= Some(waited + WARNING_LEAD)),
         };
         match warning.filter(explains) {
-            _ if own.level != Level::Waiting => own.clone(),
+            _ if own.severity != Severity::Waiting => own.clone(),
             Some(warning) => Problem {
                 since: own.since.clone(),
                 ..warning.clone()
             },
-            None if waited > Some(STUCK_AFTER) => own.clone().at(Level::Wrong),
+            None if waited > Some(STUCK_AFTER) => own.clone().at(Severity::Wrong),
             None => own.clone(),
         }
     }
@@ -204,7 +204,7 @@ impl<'a> Relations<'a> {
         let owner = job
             .owner
             .as_ref()
-            .filter(|owner| owner.kind == "CronJob" && own.level == Level::Wrong);
+            .filter(|owner| owner.kind == "CronJob" && own.severity == Severity::Wrong);
         owner
             .zip(self.inventory.complete(CRON_JOBS))
             .is_some_and(|(owner, all)| {
@@ -275,7 +275,7 @@ impl<'a> Relations<'a> {
             // The pod or its workload is listed with the cause.
             if wants_pods && is_troubled(facts) {
                 return Some(Problem::new(
-                    Level::Waiting,
+                    Severity::Waiting,
                     "NoEndpoints",
                     "none of its pods is ready",
                     "",
@@ -305,11 +305,11 @@ impl<'a> Relations<'a> {
         let Detail::Service { selector, ports } = &service.detail else {
             return None;
         };
-        let level = self
+        let severity = self
             .service(&service.object, selector, ports)
-            .map_or(Level::Wrong, |problem| problem.level);
+            .map_or(Severity::Wrong, |problem| problem.severity);
         let message = format!("its webhook's Service {namespace}/{name} has no ready endpoint");
-        Some(Problem::new(level, "NoEndpoints", &message, ""))
+        Some(Problem::new(severity, "NoEndpoints", &message, ""))
     }
 
     fn missing_service(&self, ingress: &Reference, services: &[String]) -> Option<Problem> {
@@ -339,5 +339,5 @@ fn is_troubled(facts: &Facts) -> bool {
     facts
         .problem
         .as_ref()
-        .is_some_and(|problem| problem.level != Level::Past)
+        .is_some_and(|problem| problem.severity != Severity::Past)
 }

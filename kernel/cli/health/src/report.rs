@@ -1,6 +1,6 @@
 //! Groups problems into findings, each workload with the causes that its pods show, and gives the verdict.
 use super::{
-    Level, Problem, capacity,
+    Problem, Severity, capacity,
     facts::{Facts, Reference},
     failures,
     inventory::{Inventory, List, Scope, State},
@@ -89,16 +89,16 @@ impl Finding {
 
     /// Adds what clients get. It replaces a mere wait, and explains the problem of a node. Other objects know their cause better.
     fn add_failure(&mut self, failure: Problem) {
-        match self.own.as_mut().filter(|own| own.level == Level::Wrong) {
+        match self.own.as_mut().filter(|own| own.severity == Severity::Wrong) {
             Some(own) if self.object.kind == "Node" => own.message = format!("{}; {}", own.message, failure.message),
             Some(_) => {}
             None => self.own = Some(failure),
         }
     }
 
-    fn has(&self, level: Level) -> bool {
+    fn has(&self, severity: Severity) -> bool {
         let causes = self.causes.iter().map(|cause| &cause.problem);
-        causes.chain(&self.own).any(|problem| problem.level == level)
+        causes.chain(&self.own).any(|problem| problem.severity == severity)
     }
 }
 
@@ -153,19 +153,19 @@ impl Findings {
     fn add(&mut self, facts: &Facts, problem: Problem) {
         let Some(owner) = facts.owner.as_ref().filter(|_| facts.object.kind == "Pod") else {
             // Nothing replaces a failed pod without a controller.
-            let level = if problem.level == Level::Past {
-                Level::Wrong
+            let severity = if problem.severity == Severity::Past {
+                Severity::Wrong
             } else {
-                problem.level
+                problem.severity
             };
-            self.about(&facts.object).own = Some(problem.at(level));
+            self.about(&facts.object).own = Some(problem.at(severity));
             return;
         };
 
         let causes = &mut self.about(owner).causes;
         match causes
             .iter_mut()
-            .find(|cause| cause.problem.level == problem.level && cause.problem.reason == problem.reason)
+            .find(|cause| cause.problem.severity == problem.severity && cause.problem.reason == problem.reason)
         {
             Some(cause) => cause.pods += 1,
             None => causes.push(Cause {
@@ -237,8 +237,11 @@ impl Report {
             findings.about(&namespace).own = Some(Problem::wrong("NotFound", "the namespace does not exist"));
         }
 
-        (self.problems, self.in_progress) = findings.0.into_values().partition(|finding| finding.has(Level::Wrong));
-        self.in_progress.retain(|finding| finding.has(Level::Waiting));
+        (self.problems, self.in_progress) = findings
+            .0
+            .into_values()
+            .partition(|finding| finding.has(Severity::Wrong));
+        self.in_progress.retain(|finding| finding.has(Severity::Waiting));
     }
 }
 

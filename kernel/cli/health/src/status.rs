@@ -6,7 +6,7 @@ mod workload;
 pub use pod::last_line;
 pub use workload::wanted_pods;
 
-use super::{Level, Problem, TERMINATING, restrictions, versions};
+use super::{Problem, Severity, TERMINATING, restrictions, versions};
 use sampan_api::{
     plugin::ROLLED_BACK,
     views::{
@@ -73,12 +73,19 @@ fn deletion(object: AnyObject<'_>) -> Option<Problem> {
     } else {
         "it is being deleted".to_owned()
     };
-    Some(Problem::new(Level::Waiting, TERMINATING, &message, deadline))
+    Some(Problem::new(Severity::Waiting, TERMINATING, &message, deadline))
 }
 
 fn warning(event: Event<'_>) -> Option<Problem> {
     let is_warning = event.type_() == "Warning";
-    is_warning.then(|| Problem::new(Level::Wrong, event.reason(), event.message(), last_seen(event.json())))
+    is_warning.then(|| {
+        Problem::new(
+            Severity::Wrong,
+            event.reason(),
+            event.message(),
+            last_seen(event.json()),
+        )
+    })
 }
 
 fn member(member: Member<'_>) -> Option<Problem> {
@@ -106,7 +113,7 @@ fn node(node: &Doc) -> Option<Problem> {
     let ready = node.object().condition("Ready");
     if ready.status() != "True" {
         let since = ready.last_transition_time().unwrap_or_default();
-        return Some(Problem::new(Level::Wrong, "NotReady", ready.message(), since));
+        return Some(Problem::new(Severity::Wrong, "NotReady", ready.message(), since));
     }
 
     let types = [
@@ -120,7 +127,7 @@ fn node(node: &Doc) -> Option<Problem> {
 }
 
 fn pending(doc: &Doc, message: &str) -> Problem {
-    Problem::new(Level::Waiting, "Pending", message, doc.object().created())
+    Problem::new(Severity::Waiting, "Pending", message, doc.object().created())
 }
 
 fn service(doc: &Doc) -> Option<Problem> {
@@ -150,7 +157,7 @@ fn volume(volume: PersistentVolume<'_>) -> Option<Problem> {
 }
 
 fn failed_at(time: Option<&str>, message: &str) -> Problem {
-    Problem::new(Level::Wrong, "Failed", message, time.unwrap_or_default())
+    Problem::new(Severity::Wrong, "Failed", message, time.unwrap_or_default())
 }
 
 fn attachment(attachment: VolumeAttachment<'_>) -> Option<Problem> {
@@ -172,7 +179,7 @@ fn snapshot(snapshot: VolumeSnapshot<'_>) -> Option<Problem> {
 
     // The copy of a large volume may take any time.
     Some(Problem::new(
-        Level::Waiting,
+        Severity::Waiting,
         "Pending",
         "the snapshot is not ready to use",
         "",
@@ -193,7 +200,7 @@ fn plugin(doc: &Doc) -> Option<Problem> {
     let problems = ["PullFailed", "AccessDenied", "Throttled", "ObjectsSetAside"];
     Problem::with_status(doc, &problems, "True")
         .or(rolled_back)
-        .or(activating.map(|problem| problem.at(Level::Waiting)))
+        .or(activating.map(|problem| problem.at(Severity::Waiting)))
 }
 
 #[cfg(test)]
@@ -201,9 +208,9 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn of_pod(status: Value) -> Option<(Level, String)> {
+    fn of_pod(status: Value) -> Option<(Severity, String)> {
         let pod = Doc::new(json!({"apiVersion": "v1", "kind": "Pod", "status": status})).unwrap();
-        of(&pod).map(|problem| (problem.level, format!("{}: {}", problem.reason, problem.message)))
+        of(&pod).map(|problem| (problem.severity, format!("{}: {}", problem.reason, problem.message)))
     }
 
     #[test]
@@ -214,9 +221,9 @@ mod tests {
                 "lastState": {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}}]}),
             )
         };
-        assert_eq!(waiting("ContainerCreating").unwrap().0, Level::Waiting);
+        assert_eq!(waiting("ContainerCreating").unwrap().0, Severity::Waiting);
         let crash = "CrashLoopBackOff: container c exited with code 137 (OOMKilled)";
-        assert_eq!(waiting("CrashLoopBackOff"), Some((Level::Wrong, crash.to_owned())));
+        assert_eq!(waiting("CrashLoopBackOff"), Some((Severity::Wrong, crash.to_owned())));
     }
 
     #[test]
@@ -249,6 +256,6 @@ mod tests {
         let ready = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
         assert_eq!(of_pod(ready), None);
         let evicted = json!({"phase": "Failed", "reason": "Evicted", "message": "no memory"});
-        assert_eq!(of_pod(evicted), Some((Level::Past, "Evicted: no memory".to_owned())));
+        assert_eq!(of_pod(evicted), Some((Severity::Past, "Evicted: no memory".to_owned())));
     }
 }

@@ -47,7 +47,7 @@ pub fn overdue(object: AnyObject<'_>) -> Option<Problem> {
             overdue["time"].text(),
         ),
     };
-    Some(Problem::new(super::Level::Wrong, "BackupOverdue", &message, since))
+    Some(Problem::new(super::Severity::Wrong, "BackupOverdue", &message, since))
 }
 
 /// The volume of a claim, with its data on one node.

@@ -106,7 +106,7 @@ struct LockedComponent {
     id: String,
     #[serde(default)]
     metadata: Metadata,
-    source: Source,
+    source: ModuleSource,
     #[serde(default)]
     env: BTreeMap<String, String>,
     #[serde(default)]
@@ -130,7 +130,7 @@ struct Metadata {
 }
 
 #[derive(Deserialize)]
-struct Source {
+struct ModuleSource {
     digest: Digest,
 }
 

@@ -63,7 +63,7 @@ impl Default for UnpackLimits {
     }
 }
 
-type Source = Normalized<Budgeted<HashingReader<Box<dyn Read>>>>;
+type TarStream = Normalized<Budgeted<HashingReader<Box<dyn Read>>>>;
 
 /// Unpacks a layer into `target`, an empty directory, and returns the digest of the uncompressed tar (the diff id). The
 /// layer may be plain, gzip or zstd. `lowers` are the layers below it, topmost first: directories without an entry of
@@ -174,18 +174,18 @@ fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> std::io::Result<usize
     Ok(count)
 }
 
-fn archive(source: File, limits: &UnpackLimits, what: &str) -> Result<(Archive<Source>, Budget)> {
+fn archive(source: File, limits: &UnpackLimits, what: &str) -> Result<(Archive<TarStream>, Budget)> {
     Ok(archive_of_tar(decoder(Box::new(source), what)?, limits))
 }
 
-fn archive_of_tar(tar: Box<dyn Read>, limits: &UnpackLimits) -> (Archive<Source>, Budget) {
+fn archive_of_tar(tar: Box<dyn Read>, limits: &UnpackLimits) -> (Archive<TarStream>, Budget) {
     let budget = Budget::new(limits.bytes);
     let reader = Budgeted::new(HashingReader::new(tar), budget.clone());
     (Archive::new(Normalized::new(reader)), budget)
 }
 
 /// Reads the bytes after the end of the tar, which are part of the digest.
-fn finish(archive: Archive<Source>, budget: &Budget, what: &str) -> Result<Digest> {
+fn finish(archive: Archive<TarStream>, budget: &Budget, what: &str) -> Result<Digest> {
     let mut reader = archive.into_inner().into_inner();
     let rest = std::io::copy(&mut reader, &mut std::io::sink());
     budget.explain(
@@ -195,10 +195,10 @@ fn finish(archive: Archive<Source>, budget: &Budget, what: &str) -> Result<Diges
     Ok(reader.into_inner().finish())
 }
 
-type EntryVisitor<'a> = &'a mut dyn FnMut(&EntryPath, &mut tar::Entry<'_, Source>, &Attributes) -> Result<bool>;
+type EntryVisitor<'a> = &'a mut dyn FnMut(&EntryPath, &mut tar::Entry<'_, TarStream>, &Attributes) -> Result<bool>;
 
 fn walk(
-    archive: &mut Archive<Source>,
+    archive: &mut Archive<TarStream>,
     budget: &Budget,
     limits: &UnpackLimits,
     what: &str,
@@ -239,7 +239,7 @@ fn walk(
 fn place(
     tree: &mut Tree,
     path: &EntryPath,
-    entry: &mut tar::Entry<'_, Source>,
+    entry: &mut tar::Entry<'_, TarStream>,
     attributes: &Attributes,
     budget: &Budget,
 ) -> Result<bool> {

@@ -25,7 +25,7 @@ pub const SECONDS: &[f64] = &[
     0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 1.0, 5.0, 30.0,
 ];
 
-static USED: Mutex<Vec<&'static dyn Source>> = Mutex::new(Vec::new());
+static USED: Mutex<Vec<&'static dyn Exposed>> = Mutex::new(Vec::new());
 
 thread_local! {
     static IS_MUTED: Cell<bool> = const { Cell::new(false) };
@@ -39,7 +39,7 @@ pub fn muted<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-trait Source: Sync {
+trait Exposed: Sync {
     fn add_to(&self, exposition: &mut Exposition);
 }
 
@@ -85,7 +85,7 @@ impl<T: Send + 'static, const N: usize> Metric<T, N> {
     }
 }
 
-impl<T: Send, const N: usize> Source for Metric<T, N> {
+impl<T: Send, const N: usize> Exposed for Metric<T, N> {
     fn add_to(&self, exposition: &mut Exposition) {
         for (values, value) in self.series.lock().iter() {
             let labels = self.labels.into_iter().zip(values.iter().cloned()).collect();

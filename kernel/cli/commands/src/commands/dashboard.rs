@@ -3,7 +3,7 @@ use super::{cordon, delete, describe, diff::unified, drain::DrainArgs, edit, his
 use anyhow::{Context, Result};
 use clap::Args;
 use sampan_api::rpc::{self, history_request::About, write_request::Call};
-use sampan_dashboard::{Commands, Maintenance, Server};
+use sampan_dashboard::{Commands, Maintenance, PageServer};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::Moment;
@@ -41,7 +41,7 @@ pub async fn run(args: &DashboardArgs, global: &Global) -> Result<()> {
     let port = args.port.unwrap_or(0);
     let names = names.join("\", \"");
     let plural = if contexts.len() > 1 { "s" } else { "" };
-    let server = Server::bind::<CommandLine>(port, contexts)
+    let server = PageServer::bind::<CommandLine>(port, contexts)
         .await
         .with_context(|| format!("cannot listen on 127.0.0.1:{port} (--port)"))?;
 

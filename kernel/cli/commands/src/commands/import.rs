@@ -1,6 +1,6 @@
 //! `import`: reports how the objects of another cluster would move to Sampan, and copies them.
 use crate::{
-    import::{self, Destination, Keep, Options, Plan},
+    import::{self, Destination, ImportPlan, Keep, Options},
     kube_api::{Client, read_kubeconfig},
 };
 use anyhow::{Result, bail, ensure};
@@ -127,7 +127,7 @@ async fn read(args: &ImportArgs, global: &Global) -> Result<(Vec<Value>, Vec<Str
     Ok((objects, Vec::new()))
 }
 
-fn print(plan: &Plan, format: &Format) -> Result<()> {
+fn print(plan: &ImportPlan, format: &Format) -> Result<()> {
     match format {
         Format::Json => println!("{}", pretty(&import::report_json(plan))),
         Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&import::report_json(plan))?),

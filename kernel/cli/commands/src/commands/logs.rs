@@ -95,7 +95,7 @@ fn parse_time(text: &str) -> Result<Timestamp, String> {
 }
 
 /// A container whose log is read.
-struct Source {
+struct LogSource {
     pod: String,
     namespace: String,
     container: String,
@@ -105,9 +105,9 @@ struct Source {
     is_later: bool,
 }
 
-impl Source {
+impl LogSource {
     fn new(pod: &Doc, container: String) -> Self {
-        Source {
+        LogSource {
             pod: pod.name().to_owned(),
             namespace: pod.namespace().to_owned(),
             container,
@@ -141,7 +141,7 @@ pub async fn run(args: &LogsArgs, session: &Session) -> Result<()> {
         let mut names = containers(args, pod, false)?;
         // A search passes over containers that have no such log.
         names.retain(|name| !args.is_search() || has_log(pod, name, args.previous));
-        sources.extend(names.into_iter().map(|container| Source::new(pod, container)));
+        sources.extend(names.into_iter().map(|container| LogSource::new(pod, container)));
     }
     if args.follow {
         args.check_concurrency(sources.len())?;
@@ -213,7 +213,7 @@ fn has_log(pod: &Doc, container: &str, previous: bool) -> bool {
     !follow::runs(status).is_empty() && !(previous && is_first_run)
 }
 
-async fn read(args: &LogsArgs, source: &Source, prefix: bool, session: &Session) -> Result<()> {
+async fn read(args: &LogsArgs, source: &LogSource, prefix: bool, session: &Session) -> Result<()> {
     // As in kubectl: only the last lines if a selector may match many pods.
     let tail = args.tail.or((args.selects() && args.grep.is_none()).then_some(10));
     let request = rpc::LogsRequest {

@@ -55,7 +55,7 @@ struct WaitArgs {
 /// The encryption of one server, in the format of `-o json`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Server {
+struct ServerEncryption {
     name: String,
     state: &'static str,
     key: Option<String>,
@@ -108,7 +108,7 @@ async fn wait_for_servers(session: &Session, timeout: Duration) -> Result<()> {
     }
 }
 
-async fn servers(session: &Session) -> Result<Vec<Server>> {
+async fn servers(session: &Session) -> Result<Vec<ServerEncryption>> {
     let members = Scope::default().list(targets::kind("members")?, session).await?;
     Ok(members
         .iter()
@@ -116,7 +116,7 @@ async fn servers(session: &Session) -> Result<Vec<Server>> {
         .collect())
 }
 
-fn summary(member: Member<'_>) -> Server {
+fn summary(member: Member<'_>) -> ServerEncryption {
     let status = member.status().encryption();
     let state = match status.key() {
         _ if status.has(MemberEncryption::PROBLEM) => "Stuck",
@@ -127,7 +127,7 @@ fn summary(member: Member<'_>) -> Server {
         _ => "Encrypted",
     };
 
-    Server {
+    ServerEncryption {
         name: member.metadata().name().to_owned(),
         state,
         key: status.has(MemberEncryption::KEY).then(|| status.key().to_owned()),
@@ -140,7 +140,7 @@ fn summary(member: Member<'_>) -> Server {
     }
 }
 
-fn table(servers: &[Server]) -> String {
+fn table(servers: &[ServerEncryption]) -> String {
     let mut table = Table::new(["SERVER", "STATE", "KEY", "KEY FILE"]);
     let mut problems = String::new();
     for server in servers {

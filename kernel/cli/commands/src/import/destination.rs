@@ -9,7 +9,7 @@ mod write;
 
 use super::{
     item::{Fate, Item, Mode, Outcome},
-    plan::{Options, Plan, Section},
+    plan::{ImportPlan, Options, Section},
     rules,
 };
 use anyhow::{Result, bail, ensure};
@@ -53,7 +53,7 @@ pub struct Destination {
 /// One run of [`Destination::copy`].
 struct Run<'a> {
     session: &'a Session,
-    plan: &'a mut Plan,
+    plan: &'a mut ImportPlan,
     overwrites: bool,
     /// The uids in the new cluster, by the positions of the items.
     uids: HashMap<usize, String>,
@@ -104,7 +104,7 @@ impl Destination {
     ///
     /// # Errors
     /// If the source is this cluster, the cluster stops answering, or it has refused objects.
-    pub async fn copy(&self, plan: &mut Plan, holds: bool, overwrites: bool, timeout: Duration) -> Result<()> {
+    pub async fn copy(&self, plan: &mut ImportPlan, holds: bool, overwrites: bool, timeout: Duration) -> Result<()> {
         let is_source = plan
             .find("namespace/kube-system")
             .is_some_and(|own| own.metadata().uid() == self.id);

@@ -1,7 +1,7 @@
 //! Writes the manifests of an import into a folder, for a repository of GitOps.
 use super::{
     item::{ANNOTATIONS, Fate, Item},
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use anyhow::{Context, Result, ensure};
 use sampan_api::meta::LAST_APPLIED;
@@ -30,7 +30,7 @@ fn plain(name: &str) -> String {
 }
 
 /// Writes each object that a person has made to `translated/NAMESPACE/KIND-NAME.yaml`, or below `unchanged`.
-pub fn write_folder(plan: &mut Plan, directory: &Path) -> Result<()> {
+pub fn write_folder(plan: &mut ImportPlan, directory: &Path) -> Result<()> {
     let is_written = |item: &&Item| {
         let is_of_program = item.controller().is_some()
             || item.is_finished()

@@ -65,8 +65,9 @@ pub struct Finding {
     pub next: String,
 }
 
+/// The objects of the old cluster, what the import does with each, and what it tells the user.
 #[derive(Default)]
-pub struct Plan {
+pub struct ImportPlan {
     pub items: Vec<Item>,
     /// With the ids of the objects that each is about.
     pub findings: BTreeMap<Finding, BTreeSet<String>>,
@@ -82,16 +83,16 @@ pub struct Plan {
     by_id: HashMap<String, usize>,
 }
 
-impl Plan {
+impl ImportPlan {
     /// Makes an item of each object. Of several with one name, the last counts.
     pub fn new(objects: Vec<Value>, options: Options) -> Self {
         let named = objects.into_iter().map(Item::new);
         let unique = BTreeMap::from_iter(
             named.map(|item| ((item.id.clone(), item.group().to_owned(), item.name().to_owned()), item)),
         );
-        let mut plan = Plan {
+        let mut plan = ImportPlan {
             options,
-            ..Plan::default()
+            ..ImportPlan::default()
         };
         for item in unique.into_values() {
             plan.push(item);
@@ -199,7 +200,7 @@ impl Plan {
 
     /// Takes back that Sampan replaces an object.
     pub fn revive(&mut self, at: usize) {
-        let Plan { items, findings, .. } = self;
+        let ImportPlan { items, findings, .. } = self;
         items[at].fate = Fate::Unchanged;
         findings.retain(|finding, ids| {
             finding.section != Section::Replaced || !ids.remove(&items[at].id) || !ids.is_empty()

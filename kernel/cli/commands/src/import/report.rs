@@ -1,7 +1,7 @@
 //! The report of an import, as text and as JSON.
 use super::{
     item::{Fate, Item, Outcome},
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use ipnet::IpNet;
 use sampan_output::terminal::printable;
@@ -46,7 +46,7 @@ fn title(section: Section) -> &'static str {
     }
 }
 
-fn install_line(plan: &Plan) -> String {
+fn install_line(plan: &ImportPlan) -> String {
     let ranges = |flag: &str, all: &[IpNet]| {
         let all = Vec::from_iter(all.iter().map(ToString::to_string));
         (!all.is_empty()).then(|| format!("{flag} {}", all.join(",")))
@@ -84,7 +84,7 @@ fn named<'a>(ids: impl ExactSizeIterator<Item = &'a String>, is_wide: bool) -> S
 }
 
 /// Returns the ids of the objects that are held back because of some others.
-fn held<'a>(plan: &'a Plan, causes: &BTreeSet<String>) -> Vec<&'a String> {
+fn held<'a>(plan: &'a ImportPlan, causes: &BTreeSet<String>) -> Vec<&'a String> {
     let held = plan
         .items
         .iter()
@@ -97,7 +97,7 @@ fn accept_flag(causes: &BTreeSet<String>) -> String {
     format!("--accept {}", Vec::from_iter(quoted).join(","))
 }
 
-fn summary(plan: &Plan) -> String {
+fn summary(plan: &ImportPlan) -> String {
     if !plan.is_applied {
         return "No cluster was changed. Add --apply to copy the objects.".to_owned();
     }
@@ -111,7 +111,7 @@ fn summary(plan: &Plan) -> String {
     format!("In the cluster: {outcomes}. The import is {verdict}.")
 }
 
-pub fn report_text(plan: &Plan, is_wide: bool) -> String {
+pub fn report_text(plan: &ImportPlan, is_wide: bool) -> String {
     let of_source = || plan.items.iter().filter(|item| !item.is_added);
     let unchanged = Vec::from_iter(of_source().filter(|item| fate(item) == "unchanged"));
     let mut lines = vec![format!(
@@ -160,7 +160,7 @@ pub fn report_text(plan: &Plan, is_wide: bool) -> String {
     lines.iter().map(|line| printable(line) + "\n").collect()
 }
 
-pub fn report_json(plan: &Plan) -> Value {
+pub fn report_json(plan: &ImportPlan) -> Value {
     let object = |item: &Item| {
         json!({"id": item.id, "apiVersion": item.api_version(), "fate": fate(item), "added": item.is_added,
             "heldBy": item.held_by, "outcome": item.outcome.map(outcome)})

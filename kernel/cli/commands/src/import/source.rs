@@ -26,9 +26,9 @@ const SKIPPED: [&str; 6] = [
 ];
 
 /// The old cluster. It has no method that writes.
-struct Source(Client);
+struct OldCluster(Client);
 
-impl Source {
+impl OldCluster {
     async fn get(&self, path: &str) -> Result<Value> {
         let found = self.0.find(path).await?;
         found.with_context(|| format!("{} has no {path}: is it a Kubernetes API?", self.0.endpoint.url))
@@ -123,7 +123,7 @@ impl Resource {
 /// # Errors
 /// If any resource cannot be listed: a restriction might be among its objects.
 pub async fn read_cluster(client: Client) -> Result<Vec<Value>> {
-    let source = Source(client);
+    let source = OldCluster(client);
     let spinner = progress::spinner("reading the cluster");
 
     let groups = source.get("/apis").await?;

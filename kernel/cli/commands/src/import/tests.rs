@@ -3,7 +3,7 @@ mod holds;
 mod types;
 
 use super::{
-    Keep, Options, Plan, export,
+    ImportPlan, Keep, Options, export,
     item::{Fate, Item},
     plan, report_text,
 };
@@ -19,11 +19,11 @@ fn objects(text: &str) -> Vec<Value> {
     all.into_iter().map(|manifest| manifest.value).collect()
 }
 
-fn planned(all: &[&str], options: Options) -> Plan {
+fn planned(all: &[&str], options: Options) -> ImportPlan {
     plan(objects(&all.join("\n---\n")), options).unwrap()
 }
 
-fn of(all: &[&str]) -> Plan {
+fn of(all: &[&str]) -> ImportPlan {
     planned(all, Options::default())
 }
 
@@ -41,12 +41,12 @@ fn web() -> String {
     deployment("default", "web", "emptyDir: {}")
 }
 
-fn item<'a>(plan: &'a Plan, id: &str) -> &'a Item {
+fn item<'a>(plan: &'a ImportPlan, id: &str) -> &'a Item {
     plan.find(id)
         .unwrap_or_else(|| panic!("no {id}: {}", report_text(plan, true)))
 }
 
-fn held(plan: &Plan) -> Vec<&str> {
+fn held(plan: &ImportPlan) -> Vec<&str> {
     plan.items
         .iter()
         .filter(|item| item.moves() && !item.held_by.is_empty())
@@ -54,7 +54,7 @@ fn held(plan: &Plan) -> Vec<&str> {
         .collect()
 }
 
-fn with_cilium(rule: &str) -> Plan {
+fn with_cilium(rule: &str) -> ImportPlan {
     let policy = format!(
         "{{apiVersion: cilium.io/v2, kind: CiliumNetworkPolicy, metadata: {{name: p, namespace: default}},
   spec: {{endpointSelector: {{matchLabels: {{'k8s:app.kubernetes.io/name': web}}}}, {rule}}}}}"

@@ -148,7 +148,7 @@ pub fn apparmor(root: bool) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Level, *};
+    use super::{super::Severity, *};
     use ControllerState::{Missing, ReadOnly, Usable};
 
     #[test]
@@ -164,14 +164,14 @@ mod tests {
     #[test]
     fn a_missing_controller_names_the_containers_that_do_not_start() {
         let of = |version, cpu, memory| cgroups_of(version, &[("cpu", cpu), ("memory", memory), ("pids", Usable)]);
-        assert_eq!(of(Some("v2"), Usable, Usable).level, Level::Ok);
+        assert_eq!(of(Some("v2"), Usable, Usable).severity, Severity::Ok);
         let found = of(Some("v2"), Usable, Missing).found;
         assert!(
             found.starts_with("v2, without memory: containers with a memory limit do not start"),
             "{found}"
         );
         for finding in [of(None, Missing, Missing), of(Some("v1"), ReadOnly, ReadOnly)] {
-            assert_eq!(finding.level, Level::Warn, "pods without limits run");
+            assert_eq!(finding.severity, Severity::Warn, "pods without limits run");
             assert!(finding.found.contains("a CPU limit do not start"), "{finding:?}");
         }
     }

@@ -128,19 +128,19 @@ fn median(directory: &Path) -> std::io::Result<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Level, *};
+    use super::{super::Severity, *};
 
     #[test]
     fn a_directory_fails_where_up_refuses_it() {
         let dir = tempfile::tempdir().unwrap();
-        let level = |name: &str| directory(&dir.path().join(name)).level;
+        let severity = |name: &str| directory(&dir.path().join(name)).severity;
         std::fs::write(dir.path().join("file"), "").unwrap();
-        assert_eq!(["file", "file/data"].map(level), [Level::Fail; 2]);
+        assert_eq!(["file", "file/data"].map(severity), [Severity::Fail; 2]);
         std::fs::create_dir(dir.path().join("open")).unwrap();
-        assert_eq!(["open", "new/data"].map(level), [Level::Ok; 2]);
+        assert_eq!(["open", "new/data"].map(severity), [Severity::Ok; 2]);
         // Only root can change the owner of a directory.
         if std::os::unix::fs::chown(dir.path().join("open"), Some(4242), None).is_ok() {
-            assert_eq!(level("open"), Level::Fail);
+            assert_eq!(severity("open"), Severity::Fail);
         }
     }
 }

@@ -101,12 +101,15 @@ pub fn clock(data: &std::path::Path) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Level, *};
+    use super::{super::Severity, *};
 
     #[test]
     fn containers_need_the_system_calls_of_linux_5_12() {
-        let level = |release| version_of(release, "x86_64").level;
-        assert_eq!(["5.10.0-30-amd64", "4.19.0", "rubbish"].map(level), [Level::Fail; 3]);
-        assert_eq!(["5.12.0", "6.1.0-rpi7", "6.12+deb13"].map(level), [Level::Ok; 3]);
+        let severity = |release| version_of(release, "x86_64").severity;
+        assert_eq!(
+            ["5.10.0-30-amd64", "4.19.0", "rubbish"].map(severity),
+            [Severity::Fail; 3]
+        );
+        assert_eq!(["5.12.0", "6.1.0-rpi7", "6.12+deb13"].map(severity), [Severity::Ok; 3]);
     }
 }

@@ -41,7 +41,7 @@ enum Output {
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Level {
+pub enum Severity {
     Ok,
     /// A feature is missing or slow.
     Warn,
@@ -53,7 +53,8 @@ pub enum Level {
 #[derive(Clone, Debug, Serialize)]
 pub struct Finding {
     pub check: &'static str,
-    pub level: Level,
+    #[serde(rename = "level")]
+    pub severity: Severity,
     /// What the check found.
     pub found: String,
     /// How to fix it; empty if nothing is missing.
@@ -63,21 +64,21 @@ pub struct Finding {
 
 impl Finding {
     pub fn ok(check: &'static str, found: impl Into<String>) -> Self {
-        Finding::new(Level::Ok, check, found.into(), String::new())
+        Finding::new(Severity::Ok, check, found.into(), String::new())
     }
 
     pub fn warn(check: &'static str, found: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Finding::new(Level::Warn, check, found.into(), remedy.into())
+        Finding::new(Severity::Warn, check, found.into(), remedy.into())
     }
 
     pub fn fail(check: &'static str, found: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Finding::new(Level::Fail, check, found.into(), remedy.into())
+        Finding::new(Severity::Fail, check, found.into(), remedy.into())
     }
 
-    fn new(level: Level, check: &'static str, found: String, remedy: String) -> Self {
+    fn new(severity: Severity, check: &'static str, found: String, remedy: String) -> Self {
         Finding {
             check,
-            level,
+            severity,
             found,
             remedy,
         }
@@ -119,26 +120,26 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
         None => print!("{}", page(&findings, terminal::colours())),
     }
 
-    let failed = findings.iter().any(|finding| finding.level == Level::Fail);
+    let failed = findings.iter().any(|finding| finding.severity == Severity::Fail);
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 fn page(findings: &[Finding], colours: bool) -> String {
     let mut table = Table::new(["STATUS", "CHECK", "FOUND"]).coloured(colours);
     for finding in findings {
-        let status = match finding.level {
-            Level::Ok => "ok",
-            Level::Warn => "warn",
-            Level::Fail => "FAIL",
+        let status = match finding.severity {
+            Severity::Ok => "ok",
+            Severity::Warn => "warn",
+            Severity::Fail => "FAIL",
         };
         table.row([status, finding.check, &finding.found]);
         if !finding.remedy.is_empty() {
             table.row(["", "", &format!("-> {}", finding.remedy)]);
         }
     }
-    let count = |level| findings.iter().filter(|finding| finding.level == level).count();
-    let warn = count(Level::Warn);
-    let fail = count(Level::Fail);
+    let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
+    let warn = count(Severity::Warn);
+    let fail = count(Severity::Fail);
     let verdict = match (warn, fail) {
         (0, 0) => "This machine meets all requirements of a node.".to_owned(),
         (warn, 0) => format!("A node can run on this machine (warnings: {warn})."),

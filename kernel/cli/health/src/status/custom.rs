@@ -1,5 +1,5 @@
 //! The problem of a custom object, by the conditions that are usual among operators.
-use crate::{Level, Problem, volume_backups};
+use crate::{Problem, Severity, volume_backups};
 use sampan_api::{json::FieldValue, pod_model::conditions, views::Condition};
 use sampan_kinds::client_rules::of_cni_policy;
 use sampan_manifests::doc::AnyObject;
@@ -7,7 +7,7 @@ use sampan_manifests::doc::AnyObject;
 pub fn of(object: AnyObject<'_>) -> Option<Problem> {
     let unenforced = of_cni_policy(object.api_version(), object.kind());
     let certificate = object.condition("sampan.dev/CertificateProblem");
-    let waiting = |condition| Problem::of_condition(condition).at(Level::Waiting);
+    let waiting = |condition| Problem::of_condition(condition).at(Severity::Waiting);
 
     unenforced
         .map(|why| Problem::wrong("NotEnforced", &why))
@@ -47,5 +47,5 @@ fn unserved(object: AnyObject<'_>) -> Option<Problem> {
         }
         _ => return None,
     };
-    Some(Problem::new(Level::Waiting, "NotServed", message, object.created()))
+    Some(Problem::new(Severity::Waiting, "NotServed", message, object.created()))
 }

@@ -1,5 +1,5 @@
 //! The problem of a pod, and of its containers.
-use crate::{Level, Problem};
+use crate::{Problem, Severity};
 use sampan_api::{
     rpc,
     views::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus},
@@ -29,16 +29,16 @@ pub fn of(pod: &Doc) -> Option<Problem> {
     let of_container = containers.find_map(|status| container(pod, status, since));
 
     if phase == "Failed" {
-        let of_pod = |reason| Problem::new(Level::Past, reason, status.message(), since);
+        let of_pod = |reason| Problem::new(Severity::Past, reason, status.message(), since);
         if status.has(PodStatus::REASON) {
             return Some(of_pod(status.reason()));
         }
-        return Some(of_container.unwrap_or_else(|| of_pod(phase)).at(Level::Past));
+        return Some(of_container.unwrap_or_else(|| of_pod(phase)).at(Severity::Past));
     }
 
     let unscheduled = Problem::with_status(pod, &["PodScheduled"], "False");
     let reason = if phase == "Running" { "NotReady" } else { "Pending" };
-    let waiting = || Problem::new(Level::Waiting, reason, ready.message(), since);
+    let waiting = || Problem::new(Severity::Waiting, reason, ready.message(), since);
     Some(unscheduled.or(of_container).unwrap_or_else(waiting))
 }
 
@@ -57,7 +57,7 @@ fn container(pod: &Doc, status: ContainerStatus<'_>, since: &str) -> Option<Prob
         }
         reason => {
             let message = format!("container {name} ({}): {}", status.image(), waiting.message());
-            Some(Problem::new(Level::Wrong, reason, &message, since))
+            Some(Problem::new(Severity::Wrong, reason, &message, since))
         }
     }
 }
@@ -69,7 +69,7 @@ fn exit(pod: &Doc, name: &str, end: ContainerStateTerminated<'_>, reason: &str, 
         end.exit_code(),
         end.reason()
     );
-    let mut problem = Problem::new(Level::Wrong, reason, &message, since);
+    let mut problem = Problem::new(Severity::Wrong, reason, &message, since);
 
     match last_line(end.message()) {
         Some(words) => problem.message = format!("{message}: {words}"),

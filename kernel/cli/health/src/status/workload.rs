@@ -1,5 +1,5 @@
 //! The problems of the objects that make pods.
-use crate::{Level, Problem, UNAVAILABLE};
+use crate::{Problem, Severity, UNAVAILABLE};
 use sampan_api::{
     json::FieldValue,
     views::{
@@ -108,7 +108,7 @@ fn wanted_by_job(doc: &Doc) -> i64 {
 }
 
 fn unavailable(message: &str) -> Problem {
-    Problem::new(Level::Waiting, UNAVAILABLE, message, "")
+    Problem::new(Severity::Waiting, UNAVAILABLE, message, "")
 }
 
 /// Returns a problem if fewer pods are in a state than are wanted.
@@ -136,5 +136,5 @@ pub fn cron_job(doc: &Doc) -> Option<Problem> {
 
     let is_missed = reason == "MissSchedule" && !cron.spec().suspend();
     let message = "the latest Job was not started in time";
-    is_missed.then(|| Problem::new(Level::Wrong, reason, message, skipped["time"].text()))
+    is_missed.then(|| Problem::new(Severity::Wrong, reason, message, skipped["time"].text()))
 }

@@ -29,7 +29,7 @@ pub fn parse(text: &str) -> Result<Vec<Document>, Malformed> {
         return Err(comment);
     }
     let options = sampan_yaml::options(text, MAX_BYTES, MAX_NODES);
-    let trees: Vec<Spanned<Node>> = serde_saphyr::from_multiple_with_options(text, options)
+    let trees: Vec<Spanned<YamlNode>> = serde_saphyr::from_multiple_with_options(text, options)
         .map_err(|error| json_error(text).unwrap_or_else(|| spelling::explain(text, &error)))?;
     let documents: Vec<Document> = trees
         .into_iter()
@@ -104,19 +104,19 @@ fn make_integers(value: &mut Value) {
 }
 
 /// A parsed value with the positions of its parts.
-enum Node {
+enum YamlNode {
     Scalar(Value),
-    List(Vec<Spanned<Node>>),
-    Map(Vec<(String, Spanned<Node>)>),
+    List(Vec<Spanned<YamlNode>>),
+    Map(Vec<(String, Spanned<YamlNode>)>),
 }
 
-fn document(tree: Spanned<Node>) -> Document {
+fn document(tree: Spanned<YamlNode>) -> Document {
     let mut positions = SourcePositions::default();
     let value = into_value(tree, String::new(), &mut positions);
     Document { value, positions }
 }
 
-fn into_value(tree: Spanned<Node>, path: String, positions: &mut SourcePositions) -> Value {
+fn into_value(tree: Spanned<YamlNode>, path: String, positions: &mut SourcePositions) -> Value {
     let mark = if tree.referenced == Location::UNKNOWN {
         tree.defined
     } else {
@@ -124,8 +124,8 @@ fn into_value(tree: Spanned<Node>, path: String, positions: &mut SourcePositions
     };
 
     let value = match tree.value {
-        Node::Scalar(value) => value,
-        Node::List(items) => {
+        YamlNode::Scalar(value) => value,
+        YamlNode::List(items) => {
             let items = items.into_iter().enumerate();
             Value::Array(
                 items
@@ -133,7 +133,7 @@ fn into_value(tree: Spanned<Node>, path: String, positions: &mut SourcePositions
                     .collect(),
             )
         }
-        Node::Map(entries) => {
+        YamlNode::Map(entries) => {
             let mut map = Map::with_capacity(entries.len());
             for (name, entry) in entries {
                 let inner = if path.is_empty() {
@@ -151,7 +151,7 @@ fn into_value(tree: Spanned<Node>, path: String, positions: &mut SourcePositions
     value
 }
 
-impl<'de> Deserialize<'de> for Node {
+impl<'de> Deserialize<'de> for YamlNode {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(NodeVisitor)
     }
@@ -160,73 +160,73 @@ impl<'de> Deserialize<'de> for Node {
 struct NodeVisitor;
 
 impl<'de> Visitor<'de> for NodeVisitor {
-    type Value = Node;
+    type Value = YamlNode;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("any YAML value")
     }
 
-    fn visit_unit<E>(self) -> Result<Node, E> {
-        Ok(Node::Scalar(Value::Null))
+    fn visit_unit<E>(self) -> Result<YamlNode, E> {
+        Ok(YamlNode::Scalar(Value::Null))
     }
 
-    fn visit_none<E>(self) -> Result<Node, E> {
-        Ok(Node::Scalar(Value::Null))
+    fn visit_none<E>(self) -> Result<YamlNode, E> {
+        Ok(YamlNode::Scalar(Value::Null))
     }
 
-    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<YamlNode, D::Error> {
         deserializer.deserialize_any(self)
     }
 
-    fn visit_bool<E>(self, value: bool) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_bool<E>(self, value: bool) -> Result<YamlNode, E> {
+        Ok(YamlNode::Scalar(value.into()))
     }
 
-    fn visit_i64<E>(self, value: i64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_i64<E>(self, value: i64) -> Result<YamlNode, E> {
+        Ok(YamlNode::Scalar(value.into()))
     }
 
-    fn visit_u64<E>(self, value: u64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_u64<E>(self, value: u64) -> Result<YamlNode, E> {
+        Ok(YamlNode::Scalar(value.into()))
     }
 
     /// As in Kubernetes, an integer beyond 64 bits is a float.
-    fn visit_i128<E: serde::de::Error>(self, value: i128) -> Result<Node, E> {
+    fn visit_i128<E: serde::de::Error>(self, value: i128) -> Result<YamlNode, E> {
         self.visit_f64(value as f64)
     }
 
-    fn visit_u128<E: serde::de::Error>(self, value: u128) -> Result<Node, E> {
+    fn visit_u128<E: serde::de::Error>(self, value: u128) -> Result<YamlNode, E> {
         self.visit_f64(value as f64)
     }
 
-    fn visit_f64<E: serde::de::Error>(self, value: f64) -> Result<Node, E> {
+    fn visit_f64<E: serde::de::Error>(self, value: f64) -> Result<YamlNode, E> {
         let number = Number::from_f64(value).ok_or_else(|| E::custom(".nan and .inf are not valid in JSON"))?;
         let mut number = Value::Number(number);
         make_integers(&mut number);
-        Ok(Node::Scalar(number))
+        Ok(YamlNode::Scalar(number))
     }
 
-    fn visit_str<E>(self, value: &str) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_str<E>(self, value: &str) -> Result<YamlNode, E> {
+        Ok(YamlNode::Scalar(value.into()))
     }
 
-    fn visit_string<E>(self, value: String) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_string<E>(self, value: String) -> Result<YamlNode, E> {
+        Ok(YamlNode::Scalar(value.into()))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Node, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<YamlNode, A::Error> {
         let mut items = Vec::new();
         while let Some(item) = access.next_element()? {
             items.push(item);
         }
-        Ok(Node::List(items))
+        Ok(YamlNode::List(items))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Node, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<YamlNode, A::Error> {
         let mut entries = Vec::new();
         while let Some(name) = access.next_key()? {
             entries.push((name, access.next_value()?));
         }
-        Ok(Node::Map(entries))
+        Ok(YamlNode::Map(entries))
     }
 }

@@ -1,12 +1,12 @@
 //! Evaluation of Go templates.
 use super::{
-    Branches, Failed, Function, Node, Operand, Pipeline, functions,
+    Branches, Failed, Function, Operand, Pipeline, TemplateNode, functions,
     value::{Found, is_true, owned, present, text, type_of},
 };
 use serde_json::Value;
 use std::borrow::Cow;
 
-pub(super) fn render(nodes: &[Node], data: &Value) -> Result<String, Failed> {
+pub(super) fn render(nodes: &[TemplateNode], data: &Value) -> Result<String, Failed> {
     let data = present(data);
     let mut run = Run {
         variables: vec![(String::new(), data.clone())],
@@ -23,12 +23,12 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn nodes(&mut self, nodes: &[Node], dot: &Found<'a>) -> Result<(), Failed> {
+    fn nodes(&mut self, nodes: &[TemplateNode], dot: &Found<'a>) -> Result<(), Failed> {
         let outer = self.variables.len();
         for node in nodes {
             match node {
-                Node::Text(text) => self.out.push_str(text),
-                Node::Action(pipeline) => {
+                TemplateNode::Text(text) => self.out.push_str(text),
+                TemplateNode::Action(pipeline) => {
                     let value = self.pipeline(pipeline, dot)?;
                     if pipeline.variables.is_empty() {
                         self.out.push_str(&text(&value));
@@ -36,9 +36,9 @@ impl<'a> Run<'a> {
                         self.set(pipeline, vec![value])?;
                     }
                 }
-                Node::If(branches) => self.choose(branches, dot, false)?,
-                Node::With(branches) => self.choose(branches, dot, true)?,
-                Node::Range(branches) => self.range(branches, dot)?,
+                TemplateNode::If(branches) => self.choose(branches, dot, false)?,
+                TemplateNode::With(branches) => self.choose(branches, dot, true)?,
+                TemplateNode::Range(branches) => self.range(branches, dot)?,
             }
         }
         self.variables.truncate(outer);

@@ -13,7 +13,7 @@ use serde_json::Value;
 /// A parsed template.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Template {
-    nodes: Vec<Node>,
+    nodes: Vec<TemplateNode>,
 }
 
 /// A syntax error and its place in the template.
@@ -31,7 +31,7 @@ pub struct Malformed {
 pub struct Failed(pub String);
 
 #[derive(Clone, Debug, PartialEq)]
-enum Node {
+enum TemplateNode {
     Text(String),
     /// Prints the value, unless the pipeline sets a variable.
     Action(Pipeline),
@@ -44,8 +44,8 @@ enum Node {
 #[derive(Clone, Debug, PartialEq)]
 struct Branches {
     pipeline: Pipeline,
-    body: Vec<Node>,
-    otherwise: Vec<Node>,
+    body: Vec<TemplateNode>,
+    otherwise: Vec<TemplateNode>,
 }
 
 /// Commands, each of which gets the value of the one before it as its last argument.

@@ -1,5 +1,5 @@
 //! Parser for Go templates.
-use super::{Branches, Function, Malformed, Node, Operand, Pipeline, Template};
+use super::{Branches, Function, Malformed, Operand, Pipeline, Template, TemplateNode};
 use serde_json::Value;
 
 /// Maximum nesting of blocks and parentheses.
@@ -112,7 +112,7 @@ impl Reader<'_> {
     }
 
     /// Parses text and actions up to an `else` or `end`, of which the word is read.
-    fn nodes(&mut self) -> Result<(Vec<Node>, BlockEnd), Malformed> {
+    fn nodes(&mut self) -> Result<(Vec<TemplateNode>, BlockEnd), Malformed> {
         let mut nodes = Vec::new();
         loop {
             let trims_before = self.trims;
@@ -137,7 +137,7 @@ impl Reader<'_> {
             }
 
             if !text.is_empty() {
-                nodes.push(Node::Text(text));
+                nodes.push(TemplateNode::Text(text));
             }
             if is_last {
                 return Ok((nodes, BlockEnd::Text));
@@ -156,14 +156,14 @@ impl Reader<'_> {
                     return Ok((nodes, BlockEnd::End));
                 }
                 "else" => return Ok((nodes, BlockEnd::Else)),
-                "if" => nodes.push(Node::If(self.branches(true)?)),
-                "with" => nodes.push(Node::With(self.branches(false)?)),
-                "range" => nodes.push(Node::Range(self.branches(false)?)),
+                "if" => nodes.push(TemplateNode::If(self.branches(true)?)),
+                "with" => nodes.push(TemplateNode::With(self.branches(false)?)),
+                "range" => nodes.push(TemplateNode::Range(self.branches(false)?)),
                 _ => {
                     self.at = start;
                     let pipeline = self.pipeline()?;
                     self.close()?;
-                    nodes.push(Node::Action(pipeline));
+                    nodes.push(TemplateNode::Action(pipeline));
                 }
             }
         }
@@ -208,7 +208,7 @@ impl Reader<'_> {
             self.spaces();
             if chains && self.eat("if") {
                 // The inner `if` consumes the `end` that both share.
-                otherwise.push(Node::If(self.branches(true)?));
+                otherwise.push(TemplateNode::If(self.branches(true)?));
                 end = BlockEnd::End;
             } else {
                 self.close()?;

@@ -47,22 +47,22 @@ enum Shape {
 }
 
 #[derive(Default)]
-struct Node {
+struct YamlNode {
     shape: Shape,
     /// True for a collection in brackets.
     is_flow: bool,
     span: Range<usize>,
     /// Those of a mapping are keys and values in turn.
-    children: Vec<Node>,
+    children: Vec<YamlNode>,
 }
 
-fn parse(text: &str) -> Option<Node> {
-    let mut open = vec![Node::default()];
+fn parse(text: &str) -> Option<YamlNode> {
+    let mut open = vec![YamlNode::default()];
     for parsed in Parser::new_from_str(text) {
         let (event, span) = parsed.ok()?;
-        let mut node = Node {
+        let mut node = YamlNode {
             span: span.byte_range()?,
-            ..Node::default()
+            ..YamlNode::default()
         };
 
         match event {
@@ -115,7 +115,7 @@ struct Editor<'a> {
 
 impl Editor<'_> {
     /// Returns `None` if the node must be replaced as a whole.
-    fn patch(&mut self, node: &Node, old: &Value, new: &Value) -> Option<()> {
+    fn patch(&mut self, node: &YamlNode, old: &Value, new: &Value) -> Option<()> {
         match (&node.shape, old, new) {
             _ if old == new => Some(()),
             (Shape::Mapping, Value::Object(old), Value::Object(new)) if !new.is_empty() => self.mapping(node, old, new),
@@ -124,7 +124,7 @@ impl Editor<'_> {
         }
     }
 
-    fn mapping(&mut self, node: &Node, old: &Map<String, Value>, new: &Map<String, Value>) -> Option<()> {
+    fn mapping(&mut self, node: &YamlNode, old: &Map<String, Value>, new: &Map<String, Value>) -> Option<()> {
         let (pairs, _) = node.children.as_chunks::<2>();
         let spans = Vec::from_iter(pairs.iter().map(|[key, value]| key.span.start..value.span.end));
         let column = self.column(spans.first()?.start)?;
@@ -153,8 +153,8 @@ impl Editor<'_> {
     }
 
     /// Expects items with names, in their old order, and new ones at the end.
-    fn list(&mut self, node: &Node, old: &[Value], new: &[Value]) -> Option<()> {
-        let span = |item: &Node| {
+    fn list(&mut self, node: &YamlNode, old: &[Value], new: &[Value]) -> Option<()> {
+        let span = |item: &YamlNode| {
             let start = if node.is_flow {
                 item.span.start
             } else {
@@ -177,7 +177,7 @@ impl Editor<'_> {
     }
 
     /// Removes one of the entries of a collection, with its comma or its lines.
-    fn remove(&mut self, node: &Node, spans: &[Range<usize>], index: usize) -> Option<()> {
+    fn remove(&mut self, node: &YamlNode, spans: &[Range<usize>], index: usize) -> Option<()> {
         let span = spans.get(index)?;
         let range = if !node.is_flow {
             let above = self.text.get(..span.start)?.trim_end_matches(' ').strip_suffix('\n')?;
@@ -192,7 +192,7 @@ impl Editor<'_> {
     }
 
     /// Adds the entries of `more`, which is a collection of the node's shape.
-    fn append(&mut self, node: &Node, column: usize, more: &Value) -> Option<()> {
+    fn append(&mut self, node: &YamlNode, column: usize, more: &Value) -> Option<()> {
         let end = node.children.last()?.span.end;
         let (at, text) = if node.is_flow {
             let json = more.to_string();

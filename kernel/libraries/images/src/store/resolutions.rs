@@ -8,15 +8,15 @@ use std::{
 use tokio::sync::OwnedMutexGuard;
 
 /// The first pull holds the lock until it has the manifest, or has failed.
-type Slot = tokio::sync::Mutex<Option<Selected>>;
+type Resolution = tokio::sync::Mutex<Option<Selected>>;
 
 /// The pulls in progress, by registry or mirror, and name.
 #[derive(Default)]
-pub(crate) struct Resolutions(Mutex<HashMap<(String, String), Weak<Slot>>>);
+pub(crate) struct Resolutions(Mutex<HashMap<(String, String), Weak<Resolution>>>);
 
 /// Keeps the manifest available to later pulls until it is dropped.
 pub(crate) struct Share {
-    _slot: Option<Arc<Slot>>,
+    _resolution: Option<Arc<Resolution>>,
     /// Only the first pull has this.
     unfilled: Option<OwnedMutexGuard<Option<Selected>>>,
     received: Option<Selected>,
@@ -25,27 +25,27 @@ pub(crate) struct Share {
 impl Resolutions {
     /// Waits for the manifest of an earlier pull, if there is one. After its failure, the others do not wait for each other.
     pub(crate) async fn join(&self, source: &str, image: &Reference) -> Share {
-        let (slot, unfilled) = self.slot((source.to_owned(), image.to_string()));
+        let (resolution, unfilled) = self.resolution((source.to_owned(), image.to_string()));
         let received = match unfilled {
             Some(_) => None,
-            None => slot.lock().await.clone(),
+            None => resolution.lock().await.clone(),
         };
         Share {
-            _slot: (unfilled.is_some() || received.is_some()).then_some(slot),
+            _resolution: (unfilled.is_some() || received.is_some()).then_some(resolution),
             unfilled,
             received,
         }
     }
 
-    fn slot(&self, key: (String, String)) -> (Arc<Slot>, Option<OwnedMutexGuard<Option<Selected>>>) {
-        let mut slots = self.0.lock();
-        if let Some(slot) = slots.get(&key).and_then(Weak::upgrade) {
-            return (slot, None);
+    fn resolution(&self, key: (String, String)) -> (Arc<Resolution>, Option<OwnedMutexGuard<Option<Selected>>>) {
+        let mut all = self.0.lock();
+        if let Some(resolution) = all.get(&key).and_then(Weak::upgrade) {
+            return (resolution, None);
         }
-        slots.retain(|_, slot| slot.strong_count() > 0);
-        let slot = Arc::new(Slot::default());
-        slots.insert(key, Arc::downgrade(&slot));
-        (slot.clone(), slot.try_lock_owned().ok())
+        all.retain(|_, resolution| resolution.strong_count() > 0);
+        let resolution = Arc::new(Resolution::default());
+        all.insert(key, Arc::downgrade(&resolution));
+        (resolution.clone(), resolution.try_lock_owned().ok())
     }
 }
 
@@ -55,8 +55,8 @@ impl Share {
     }
 
     pub(crate) fn offer(&mut self, selected: &Selected) {
-        if let Some(mut slot) = self.unfilled.take() {
-            *slot = Some(selected.clone());
+        if let Some(mut resolution) = self.unfilled.take() {
+            *resolution = Some(selected.clone());
         }
     }
 }

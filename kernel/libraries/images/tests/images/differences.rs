@@ -9,7 +9,7 @@ use sampan_images::{Auth, Digest, Image, ImageError, Platform, PullOptions, Refe
 use serde_json::{Value, json};
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     registry_failures::Artifact,
     support::{Registry, RegistryConfig, TempStore, have, name, options, quiet},
 };
@@ -19,7 +19,7 @@ const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
 /// A registry with documents by tag and digest, and the methods of the requests for manifests.
 struct Documents {
-    server: Server,
+    server: FakeServer,
     content: Arc<Mutex<HashMap<String, String>>>,
     methods: Arc<Mutex<Vec<String>>>,
 }
@@ -29,7 +29,7 @@ impl Documents {
         let content = Arc::new(Mutex::new(HashMap::<String, String>::new()));
         let methods = Arc::new(Mutex::new(Vec::<String>::new()));
         let (served, seen) = (content.clone(), methods.clone());
-        let server = Server::start(move |request| {
+        let server = FakeServer::start(move |request| {
             if request.path.contains("/manifests/") {
                 seen.lock().unwrap().push(request.method.clone());
             }
@@ -175,7 +175,7 @@ async fn a_self_signed_certificate_is_its_own_authority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_forms_of_pull_secrets() {
-    let server = Server::start(|request| match request.header("authorization") {
+    let server = FakeServer::start(|request| match request.header("authorization") {
         Some("Basic dXNlcjpzZWNyZXQ=") => Artifact::new().answer(request),
         _ => Reply::new("401 Unauthorized", "").with("WWW-Authenticate", "Basic"),
     });
@@ -204,7 +204,7 @@ async fn the_forms_of_pull_secrets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_has_the_scope_that_the_registry_asks_for() {
-    let server = Server::start(|request| {
+    let server = FakeServer::start(|request| {
         if request.path.starts_with("/token") && request.path.ends_with("&scope=other") {
             return Reply::new("200 OK", r#"{"token":"good"}"#);
         }

@@ -11,7 +11,7 @@ use std::{
 use sampan_images::{BuildSource, Digest, Prepared, PullOptions, Store};
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     support::{TempStore, have, is_root, name, quiet, unused},
 };
 
@@ -102,7 +102,7 @@ async fn kill_at_any_moment() {
 async fn a_dropped_pull_leaves_its_download_until_a_collection() {
     let module = vec![7; 100_000];
     let digest = Digest::of(&module);
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         if request.path.contains("/manifests/") {
             let part = format!(
                 r#"{{"mediaType":"application/wasm","digest":"{digest}","size":{}}}"#,

@@ -13,12 +13,12 @@ use std::{
 use sampan_images::{Digest, PullOptions, Reference, Store, artifact};
 
 use crate::{
-    fake_registry::{Reply, Request, Server},
+    fake_registry::{FakeServer, Reply, Request},
     registry_failures::Artifact,
     support::{TempStore, name, quiet, unused},
 };
 
-fn image(server: &Server) -> Reference {
+fn image(server: &FakeServer) -> Reference {
     name(&format!("{}/app:1", server.address))
 }
 
@@ -43,7 +43,7 @@ fn in_pieces(request: &Request) -> Reply {
 async fn each_pull_continues_the_last_one_also_after_a_restart() {
     let is_down = Arc::new(AtomicBool::new(false));
     let link = is_down.clone();
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         let reply = in_pieces(request);
         let breaks = reply.claims > Some(reply.body.len());
         if link.fetch_or(breaks, SeqCst) {
@@ -75,7 +75,7 @@ async fn no_remains_of_a_download_fail_the_next_pull() {
         Some(_) => Reply::new("416 Range Not Satisfiable", ""),
         None => Artifact::new().answer(request),
     };
-    for server in [Server::start(in_pieces), Server::start(without_ranges)] {
+    for server in [FakeServer::start(in_pieces), FakeServer::start(without_ranges)] {
         for remains in [&[1; 30_000][..], &[1; 50_000], &module] {
             let scratch = TempStore::new();
             fs::write(scratch.path("partial").join(Digest::of(&module).hex()), remains).unwrap();
@@ -93,7 +93,7 @@ async fn no_remains_of_a_download_fail_the_next_pull() {
 async fn a_long_retry_after_holds_for_later_pulls() {
     let requests = Arc::new(AtomicUsize::new(0));
     let count = requests.clone();
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         count.fetch_add(usize::from(request.path != "/v2/"), SeqCst);
         busy("300")
     });
@@ -108,7 +108,7 @@ async fn a_long_retry_after_holds_for_later_pulls() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plugin_is_pushed_and_pulled_although_each_request_fails_once() {
     let seen = Mutex::new(HashSet::new());
-    let server = Server::start(move |request| match request.method.as_str() {
+    let server = FakeServer::start(move |request| match request.method.as_str() {
         method if seen.lock().unwrap().insert(format!("{method} {}", request.path)) => busy("0"),
         "GET" => in_pieces(request),
         _ => Reply::new("202 Accepted", "").with("Location", "/upload"),
@@ -124,7 +124,7 @@ async fn a_plugin_is_pushed_and_pulled_although_each_request_fails_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_pull_of_an_unchanged_image_leaves_the_index_alone() {
     use std::os::unix::fs::MetadataExt;
-    let server = Server::start(|request| Artifact::new().answer(request));
+    let server = FakeServer::start(|request| Artifact::new().answer(request));
     let (scratch, options) = (TempStore::new(), PullOptions::default());
     let inode = || fs::metadata(scratch.path("index.json")).unwrap().ino();
     scratch.store.pull(&image(&server), &options, quiet).await.unwrap();

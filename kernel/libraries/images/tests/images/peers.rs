@@ -1,7 +1,7 @@
 //! Tests the fetching of blobs from other nodes, which may be slow or wrong, and what a store offers them.
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     registry_failures::Artifact,
     support::{TempStore, name, quiet},
 };
@@ -16,10 +16,10 @@ use std::{
 };
 
 /// Returns a registry, the name of its image, and the number of blobs that it has sent.
-fn registry() -> (Server, Reference, Arc<AtomicUsize>) {
+fn registry() -> (FakeServer, Reference, Arc<AtomicUsize>) {
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = sent.clone();
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         counted.fetch_add(request.path.contains("/blobs/").into(), SeqCst);
         Artifact::new().answer(request)
     });
@@ -110,7 +110,7 @@ async fn outlasts_slow_peer(says_it_waits: bool) -> bool {
     let manifest = serde_json::json!({"schemaVersion": 2,
         "config": {"mediaType": "application/vnd.wasm.config.v0+json", "digest": Digest::of(config), "size": config.len()},
         "layers": [{"mediaType": "application/wasm", "digest": Digest::of(&blob), "size": blob.len()}]});
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         let status = if request.path.contains("/blobs/") {
             "404 Not Found"
         } else {

@@ -1,7 +1,7 @@
 //! Tests the kubelet's image credential providers, with the shell as their program.
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     registry_failures::Artifact,
     support::{TempStore, name, options, quiet},
 };
@@ -19,8 +19,8 @@ fn provider(fields: &Value) -> Result<Auth, InvalidProviders> {
 }
 
 /// Its login is `a:b`.
-fn registry() -> Server {
-    Server::start(|request| {
+fn registry() -> FakeServer {
+    FakeServer::start(|request| {
         if request.path.starts_with("/v2/public") || request.header("authorization") == Some("Basic YTpi") {
             return Artifact::new().answer(request);
         }

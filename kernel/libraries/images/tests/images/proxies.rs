@@ -4,14 +4,14 @@ use sampan_images::PullOptions;
 use sampan_tls::Proxies;
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     registry_failures::Artifact,
     support::{TempStore, name, quiet},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_registry_without_tls_is_asked_through_the_proxy() {
-    let proxy = Server::start(|request| match request.header("proxy-authorization") {
+    let proxy = FakeServer::start(|request| match request.header("proxy-authorization") {
         Some("Basic YTpi") if request.path.starts_with("http://registry.invalid:5000/") => {
             Artifact::new().answer(request)
         }
@@ -37,6 +37,6 @@ async fn a_registry_without_tls_is_asked_through_the_proxy() {
         "{error}"
     );
     pull("a:b", "registry.invalid:5000").await.unwrap();
-    let on_loopback = Server::start(|request| Artifact::new().answer(request));
+    let on_loopback = FakeServer::start(|request| Artifact::new().answer(request));
     pull("a:wrong", &on_loopback.address.to_string()).await.unwrap();
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use sampan_images::{Auth, ImageError, PullOptions, artifact};
 
 use crate::{
-    fake_registry::{Reply, Request, Server},
+    fake_registry::{FakeServer, Reply, Request},
     registry_failures::Artifact,
     support::{Registry, RegistryConfig, TempStore, have, name, options, quiet},
 };
@@ -16,7 +16,7 @@ const IDENTITY: &str = "PHRva2VuPjpyZWZyZXNo";
 
 /// A server, and the distinct `Authorization` headers and bodies that it has received.
 struct Recorded {
-    server: Server,
+    server: FakeServer,
     secrets: Arc<Mutex<Vec<String>>>,
 }
 
@@ -24,7 +24,7 @@ impl Recorded {
     fn start(answer: impl Fn(&Request) -> Reply + Send + 'static) -> Self {
         let secrets = Arc::new(Mutex::new(Vec::new()));
         let seen = secrets.clone();
-        let server = Server::start(move |request| {
+        let server = FakeServer::start(move |request| {
             let mut seen = seen.lock().unwrap();
             for secret in [request.header("authorization").unwrap_or_default(), &request.body] {
                 if !secret.is_empty() && !seen.iter().any(|known| known == secret) {
@@ -152,7 +152,7 @@ async fn a_registry_without_tls_may_redirect_to_a_store_with_tls() {
         .await
         .unwrap();
     let host = storage.host.clone();
-    let front = Server::start(move |request| redirect(format!("https://{host}{}", request.path)));
+    let front = FakeServer::start(move |request| redirect(format!("https://{host}{}", request.path)));
     let image = name(&format!("{}/app:1", front.address));
     scratch.store.pull(&image, &options, quiet).await.unwrap();
 }

@@ -6,7 +6,7 @@ use sampan_images::{Digest, PublicKey, PullOptions, artifact};
 use serde_json::{Value, json};
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     registry_failures::Artifact,
     support::{TempStore, name},
 };
@@ -44,7 +44,7 @@ async fn pull(place: &'static str, first_page: impl Fn() -> Reply + Send + 'stat
     let bundle = bundle(&key, Digest::of(&Artifact::new().manifest));
     let manifest = json!({"schemaVersion": 2, "config": descriptor("", "{}"), "layers": [descriptor(BUNDLE, &bundle)]});
     let manifest = manifest.to_string();
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         let is_asked = |content: &&String| request.path.ends_with(&Digest::of(content.as_bytes()).hex());
         if let Some(content) = [&bundle, &manifest].into_iter().find(is_asked) {
             return Reply::new("200 OK", content.as_str());

@@ -9,7 +9,7 @@ use std::{
 use sampan_images::{Auth, Digest, ImageError, Kind, PullOptions};
 
 use crate::{
-    fake_registry::{Reply, Request, Server},
+    fake_registry::{FakeServer, Reply, Request},
     support::{TempStore, name, options, quiet},
 };
 
@@ -61,7 +61,7 @@ async fn tries_again_and_resumes() {
     let served = artifact.clone();
     let ranges = Arc::new(Mutex::new(Vec::new()));
     let asked = ranges.clone();
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         // The first request of each path fails, and the module is sent in two pieces.
         let is_module = request.path.ends_with(&Digest::of(&served.module).to_string());
         if request.path.contains("/manifests/") && request.number < 3 {
@@ -104,7 +104,7 @@ async fn tries_again_and_resumes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens() {
     let artifact = Artifact::new();
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         if request.path.starts_with("/token") {
             let known = request.header("authorization") == Some("Basic dXNlcjpzZWNyZXQ=");
             let scoped =
@@ -141,7 +141,7 @@ async fn tokens() {
 }
 
 async fn refused(answer: impl Fn(&Request) -> Reply + Send + 'static) -> ImageError {
-    let server = Server::start(answer);
+    let server = FakeServer::start(answer);
     let scratch = TempStore::new();
     let reference = name(&format!("{}/wasm/app:1", server.address));
     let error = scratch

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use sampan_images::{Auth, ImageError};
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     registry_failures::Artifact,
     support::{TempStore, name, options, quiet},
 };
@@ -13,7 +13,7 @@ use crate::{
 #[tokio::test(flavor = "multi_thread")]
 async fn mirrors_are_tried_in_order_and_then_the_registry() {
     let (seen, requests) = mpsc::channel();
-    let mirror = Server::start(move |request| {
+    let mirror = FakeServer::start(move |request| {
         seen.send(request.header("authorization").is_some()).unwrap();
         match request.path.split('/').collect::<Vec<_>>()[2..] {
             ["locked", ..] => Reply::new("401 Unauthorized", "").with("WWW-Authenticate", "Basic"),
@@ -23,7 +23,7 @@ async fn mirrors_are_tried_in_order_and_then_the_registry() {
             _ => Reply::new("404 Not Found", ""),
         }
     });
-    let registry = Server::start(|request| match request.path.split('/').nth(2) {
+    let registry = FakeServer::start(|request| match request.path.split('/').nth(2) {
         Some("fresh") => Artifact::new().answer(request),
         _ => Reply::new("404 Not Found", ""),
     });
@@ -46,7 +46,7 @@ async fn mirrors_are_tried_in_order_and_then_the_registry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_identity_token_is_exchanged() {
     const FORM: &str = "service=here&scope=repository%3Aapp%3Apull&client_id=sampan&grant_type=refresh_token";
-    let server = Server::start(
+    let server = FakeServer::start(
         |request| match (request.path.as_str(), request.header("authorization")) {
             ("/token", _) if request.body == format!("{FORM}&refresh_token=a%2Bb") => {
                 Reply::new("200 OK", r#"{"access_token":"good"}"#)

@@ -1,7 +1,7 @@
 //! Tests that layers are unpacked while their blobs arrive, and are used only once these are verified.
 
 use crate::{
-    fake_registry::{Reply, Server},
+    fake_registry::{FakeServer, Reply},
     support::{TempStore, is_root, name, quiet},
 };
 use sampan_images::{Digest, ImageError, NodeOptions, Prepared, PullOptions};
@@ -38,7 +38,7 @@ fn has_unfinished(store: &Path, file: &str) -> bool {
 }
 
 /// Serves an image of two layers. The lower one breaks off in the middle, and its rest waits for the sender.
-fn registry(is_rest_corrupt: bool) -> (Server, mpsc::Sender<()>) {
+fn registry(is_rest_corrupt: bool) -> (FakeServer, mpsc::Sender<()>) {
     let layers = [
         tar(&[("srv/", 0), ("srv/first", 1), ("srv/large", 2 << 20)]),
         tar(&[("srv/upper", 1)]),
@@ -57,7 +57,7 @@ fn registry(is_rest_corrupt: bool) -> (Server, mpsc::Sender<()>) {
         "layers": layers.each_ref().map(|layer| describe("layer.v1.tar", layer))});
     let (release, released) = mpsc::channel();
     let released = Mutex::new(released);
-    let server = Server::start(move |request| {
+    let server = FakeServer::start(move |request| {
         let mut blobs = [&config, &layers[0], &layers[1]].into_iter();
         let Some(blob) = blobs.find(|blob| request.path.ends_with(&Digest::of(blob).hex())) else {
             return Reply::new("200 OK", manifest.to_string());

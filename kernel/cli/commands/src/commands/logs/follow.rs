@@ -1,5 +1,5 @@
 //! Follows the logs of all pods that a selector matches, also of those that start or restart later.
-use super::{LogsArgs, Source, containers, end::Pods, read};
+use super::{LogSource, LogsArgs, containers, end::Pods, read};
 use crate::{any_object::metadata_of, remote};
 use anyhow::Result;
 use futures::{Stream, StreamExt, future::Either, stream::FuturesUnordered};
@@ -51,7 +51,7 @@ pub fn runs(status: ContainerStatus<'_>) -> Vec<Run> {
 struct Queue {
     /// Ids of the runs that were queued or passed over, by the uid of their pod.
     seen: HashMap<String, HashSet<String>>,
-    waiting: VecDeque<Source>,
+    waiting: VecDeque<LogSource>,
     /// Number of running containers whose logs wait or are being read.
     running: usize,
 }
@@ -65,10 +65,10 @@ impl Queue {
             for run in runs(ContainerStatus::new(remote::pods::status(pod, &container))) {
                 if seen.insert(run.id.clone()) && (is_later || !run.is_previous) {
                     self.running += usize::from(run.is_running);
-                    self.waiting.push_back(Source {
+                    self.waiting.push_back(LogSource {
                         run: Some(run),
                         is_later,
-                        ..Source::new(pod, container.clone())
+                        ..LogSource::new(pod, container.clone())
                     });
                 }
             }

@@ -29,7 +29,7 @@ pub struct EnvArgs {
     #[command(flatten)]
     selected: Selected,
     #[command(flatten)]
-    source: Source,
+    source: EnvSource,
     /// Names of the containers to change; * stands for any text
     #[arg(short = 'c', long, value_name = "PATTERN", default_value = "*")]
     containers: String,
@@ -44,7 +44,7 @@ pub struct EnvArgs {
 }
 
 #[derive(Clone, Debug, Default, Args)]
-struct Source {
+struct EnvSource {
     /// Variable to set; - reads KEY=VALUE lines from stdin
     #[arg(short = 'e', long, value_name = "KEY=VALUE")]
     env: Vec<String>,
@@ -111,7 +111,7 @@ fn lines(input: impl Read) -> Result<Vec<String>> {
     Ok(lines.filter(|line| line.contains('=')).map(str::to_owned).collect())
 }
 
-impl Source {
+impl EnvSource {
     /// Returns variables that refer to the keys of a ConfigMap or a Secret.
     async fn variables(&self, from: &str, session: &Session) -> Result<Vec<Value>> {
         let targets = targets::parse(&[from.to_owned()])?;
@@ -230,9 +230,9 @@ mod tests {
             "data": {"site.conf": "a", "mode": "b"}});
         let map = Doc::new(map).unwrap();
         let of = |keys: &[&str]| {
-            let source = Source {
+            let source = EnvSource {
                 keys: keys.iter().map(|key| (*key).to_owned()).collect(),
-                ..Source::default()
+                ..EnvSource::default()
             };
             source.references(&map)
         };

@@ -1,12 +1,12 @@
 //! Lets Services keep their addresses in a cluster with another range.
-use crate::import::{item::Mode, plan::Plan, rules};
+use crate::import::{item::Mode, plan::ImportPlan, rules};
 use anyhow::Result;
 use sampan_api::{pod_model::cidr, rpc::Selection, views::ServiceCIDR};
 use sampan_session::Session;
 use serde_json::json;
 
 /// Adds a ServiceCIDR if the cluster was installed with another range than the source.
-pub async fn keep(plan: &mut Plan, session: &Session) -> Result<()> {
+pub async fn keep(plan: &mut ImportPlan, session: &Session) -> Result<()> {
     let known = session.list(&Selection::of("servicecidrs.networking.k8s.io")).await?;
     let known = known
         .objects

@@ -5,7 +5,7 @@ use crate::{
     import::{
         guard::{CAUSE, CLOSED, GATEWAY_API, Guard, LABEL},
         item::Item,
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
     },
 };
 use anyhow::{Context, Result};
@@ -42,7 +42,7 @@ fn identity(object: &Value) -> [String; 2] {
 }
 
 /// Creates the guards of a plan, and then removes those whose cause is accepted or mended.
-pub async fn update(plan: &mut Plan, session: &Session) -> Result<()> {
+pub async fn update(plan: &mut ImportPlan, session: &Session) -> Result<()> {
     let wanted = plan.guards.iter().flat_map(Guard::manifests);
     let mut missing = BTreeMap::from_iter(wanted.map(|object| (identity(&object), object)));
     let mut surplus = stored(session).await?;

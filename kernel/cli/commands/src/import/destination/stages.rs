@@ -1,7 +1,7 @@
 //! The order in which objects are copied. Restrictions come before what they protect, and workloads after all that they use.
 use crate::import::{
     item::{Item, Mode},
-    plan::Plan,
+    plan::ImportPlan,
 };
 use sampan_api::views::{
     APIServiceSpec, CustomResourceDefinitionSpec, ServiceReference, ServiceSpec, ValidatingWebhookConfiguration,
@@ -86,7 +86,7 @@ fn stage(item: &Item) -> Stage {
 }
 
 /// Returns the positions of the items that move, by stage.
-pub fn of(plan: &Plan) -> BTreeMap<Stage, Vec<usize>> {
+pub fn of(plan: &ImportPlan) -> BTreeMap<Stage, Vec<usize>> {
     let called = plan.items.iter().filter(|item| item.moves()).flat_map(services_of);
     let mut early = BTreeSet::new();
     for (namespace, name) in BTreeSet::from_iter(called) {

@@ -1,5 +1,5 @@
 //! Names the settings that well-known programs need on Sampan.
-use crate::import::plan::{Plan, Section};
+use crate::import::plan::{ImportPlan, Section};
 use sampan_api::views::Container;
 
 const MONITORING_VALUES: &str = "Upgrade the release with these values:
@@ -8,7 +8,7 @@ kubeControllerManager: {enabled: false}
 kubeProxy: {enabled: false}
 kubeEtcd: {enabled: false}";
 
-pub fn give(plan: &mut Plan) {
+pub fn give(plan: &mut ImportPlan) {
     for at in plan.select(|item| item.moves() && item.is_workload()) {
         workload(plan, at);
     }
@@ -29,7 +29,7 @@ pub fn give(plan: &mut Plan) {
     }
 }
 
-fn workload(plan: &mut Plan, at: usize) {
+fn workload(plan: &mut ImportPlan, at: usize) {
     let item = plan.items[at].clone();
     let has_image = |part: &str| item.containers().any(|container| container.image().contains(part));
     let has_variable = |name: &str| {

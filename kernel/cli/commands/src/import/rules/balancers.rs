@@ -4,7 +4,7 @@ use crate::{
     import::{
         guard::Scope,
         item::{Item, Mode},
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
     },
 };
 use sampan_api::views::{LoadBalancerIngress, Node, NodeAddress, Service, ServiceSpec};
@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 const REQUESTS: [&str; 3] = ["lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips", "sampan.dev/addresses"];
 
 /// Returns the external addresses of a Service that are not those of nodes.
-pub fn pool_addresses(plan: &Plan, service: &Item) -> Vec<String> {
+pub fn pool_addresses(plan: &ImportPlan, service: &Item) -> Vec<String> {
     let nodes = plan.items.iter().filter(|item| item.kind() == "Node");
     let of_nodes = nodes.flat_map(|node| Node::new(&node.object).status().addresses());
     let of_nodes = Vec::from_iter(of_nodes.map(NodeAddress::address));
@@ -54,7 +54,7 @@ fn is_for_all(selector: &Value) -> bool {
     selector.as_object().is_none_or(Map::is_empty)
 }
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     let announcements = plan.select(|item| item.is("cilium.io", "CiliumL2AnnouncementPolicy"));
     let pools = plan.select(is_pool);
     let mut config = Map::new();
@@ -108,7 +108,7 @@ pub fn apply(plan: &mut Plan) {
     }
 }
 
-fn judge_announcements(plan: &mut Plan, announcements: &[usize], balancers: &[usize]) {
+fn judge_announcements(plan: &mut ImportPlan, announcements: &[usize], balancers: &[usize]) {
     let is_partial = |at: &usize| {
         let policy = &plan.items[*at];
         !is_for_all(policy.at("/spec/serviceSelector")) || !policy.list("/spec/interfaces").is_empty()
@@ -137,7 +137,7 @@ fn judge_announcements(plan: &mut Plan, announcements: &[usize], balancers: &[us
     }
 }
 
-fn keep_address(plan: &mut Plan, at: usize) {
+fn keep_address(plan: &mut ImportPlan, at: usize) {
     let addresses = pool_addresses(plan, &plan.items[at]);
     let service = &mut plan.items[at];
     let spec = ServiceSpec::new(service.spec());

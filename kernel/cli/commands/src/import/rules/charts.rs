@@ -1,7 +1,7 @@
 //! Names the command of Helm that takes the place of each HelmChart of k3s.
 use crate::import::{
     item::{Fate, Item},
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::views::Secret;
@@ -36,7 +36,7 @@ struct Metadata {
     version: String,
 }
 
-pub fn advise(plan: &mut Plan) {
+pub fn advise(plan: &mut ImportPlan) {
     let is_bundled =
         |item: &Item| item.namespace() == "kube-system" && ["traefik", "traefik-crd"].contains(&item.name());
     for at in plan.select(|item| item.is("helm.cattle.io", "HelmChart") && !is_bundled(item)) {
@@ -49,7 +49,7 @@ pub fn advise(plan: &mut Plan) {
 }
 
 /// Returns the version of the chart that a release has installed.
-fn installed_version(plan: &Plan, namespace: &str, name: &str) -> Option<String> {
+fn installed_version(plan: &ImportPlan, namespace: &str, name: &str) -> Option<String> {
     let is_record = |item: &&Item| item.label("status") == "deployed" && item.release() == Some((namespace, name));
     let records = plan.items.iter().filter(is_record);
     let newest = records.max_by_key(|record| record.label("version").parse::<u64>().ok())?;
@@ -63,7 +63,7 @@ fn installed_version(plan: &Plan, namespace: &str, name: &str) -> Option<String>
 }
 
 /// Returns the command that keeps a release as it is, or why there is none.
-fn upgrade(plan: &Plan, chart: &Item) -> String {
+fn upgrade(plan: &ImportPlan, chart: &Item) -> String {
     let spec = json_view::read::<Spec<'_>>(chart.spec()).unwrap_or_default();
     if !spec.chart_content.is_empty() || spec.chart.is_empty() {
         return "Only the HelmChart has the chart, in spec.chartContent. Decode that from base64 into a file for `helm upgrade`.".to_owned();

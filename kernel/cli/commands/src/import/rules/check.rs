@@ -6,12 +6,12 @@ use super::{
 };
 use crate::import::{
     item::{Fate, Item, Mode, Outcome},
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use sampan_api::views::{IngressSpec, PersistentVolumeSpec};
 use sampan_kinds::{annotations, validate};
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     let defined = plan
         .moving("CustomResourceDefinition")
         .into_iter()
@@ -60,7 +60,7 @@ pub fn apply(plan: &mut Plan) {
 }
 
 /// Leaves an invalid object out, and closes what it would have restricted.
-fn refuse(plan: &mut Plan, at: usize, message: &str) {
+fn refuse(plan: &mut ImportPlan, at: usize, message: &str) {
     let next = "Correct it in the source or in the export.";
     plan.fails(at, message, next);
     plan.items[at].fate = Fate::Refused;
@@ -79,7 +79,7 @@ fn restricts_pods(item: &Item) -> bool {
 }
 
 /// Notes a warning of validation or of the cluster.
-pub fn note_warning(plan: &mut Plan, at: usize, warning: &str) {
+pub fn note_warning(plan: &mut ImportPlan, at: usize, warning: &str) {
     if warning.contains("unknown field") && plan.items[at].is_restriction() {
         let message = format!("Sampan does not know a part of this restriction: {warning}.");
         let cause = plan.items[at].id.clone();
@@ -99,7 +99,7 @@ pub fn note_warning(plan: &mut Plan, at: usize, warning: &str) {
 }
 
 /// Draws the consequences if an object is refused, or if the cluster has another one under its name.
-pub fn not_copied(plan: &mut Plan, at: usize, outcome: Outcome) {
+pub fn not_copied(plan: &mut ImportPlan, at: usize, outcome: Outcome) {
     let item = &plan.items[at];
     let differs = outcome == Outcome::Differs;
     let claim = |claim: &Item| users_of(plan, claim.namespace(), claim.name());

@@ -3,7 +3,7 @@ use crate::{
     any_object::{METADATA, SPEC, api_version_of, kind_of, metadata_of},
     import::{
         item::{ANNOTATIONS, Fate, Item, LABELS, Mode},
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
     },
 };
 use sampan_api::views::{
@@ -62,7 +62,7 @@ pub fn add_namespaces(objects: &mut [Value]) {
     }
 }
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     for at in plan.select(Item::moves) {
         let item = &plan.items[at];
         let makes_again =
@@ -102,7 +102,7 @@ pub fn apply(plan: &mut Plan) {
     note_skipped_files(plan);
 }
 
-fn note_skipped_files(plan: &mut Plan) {
+fn note_skipped_files(plan: &mut ImportPlan) {
     for path in std::mem::take(&mut plan.options.skipped) {
         let cause = Item::setting_of("file", &path);
         let message = "These files were not read. In a directory, the import reads only .yaml, .yml and .json, and follows no link to a directory.";
@@ -115,7 +115,7 @@ fn note_skipped_files(plan: &mut Plan) {
 }
 
 /// Tells what a partial export lacks, and adds its namespaces.
-fn note_gaps(plan: &mut Plan) {
+fn note_gaps(plan: &mut ImportPlan) {
     let used = BTreeSet::from_iter(
         plan.items
             .iter()
@@ -187,7 +187,7 @@ fn clean(item: &mut Item) {
     }
 }
 
-fn job(plan: &mut Plan, at: usize) {
+fn job(plan: &mut ImportPlan, at: usize) {
     let job = &mut plan.items[at];
     if JobSpec::new(job.spec()).manual_selector() != Some(true) {
         job.remove(&[SPEC, JobSpec::SELECTOR.name]);

@@ -6,7 +6,7 @@ use super::{
 use crate::import::{
     guard::GATEWAY_API,
     item::{Fate, Item},
-    plan::{Keep, Plan, Section},
+    plan::{ImportPlan, Keep, Section},
 };
 use sampan_api::views::{PodSpec, ServiceSpec};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -104,7 +104,7 @@ fn is_installed(item: &Item) -> bool {
 }
 
 /// Returns whether the ingress controllers move. One that does needs the proxy's ports, so the proxy can replace no other.
-fn keeps_controllers(plan: &Plan) -> bool {
+fn keeps_controllers(plan: &ImportPlan) -> bool {
     let mut controllers = plan
         .items
         .iter()
@@ -174,7 +174,7 @@ fn is_of_k3s(item: &Item) -> bool {
 
 /// Returns the component of each Helm release that has only workloads of that component, or none but its kinds.
 fn releases<'a>(
-    plan: &'a Plan,
+    plan: &'a ImportPlan,
     direct: &[Option<&'static Component>],
 ) -> HashMap<(&'a str, &'a str), Option<&'static Component>> {
     let mut releases = HashMap::new();
@@ -201,7 +201,7 @@ fn releases<'a>(
     releases
 }
 
-fn direct(plan: &Plan) -> Vec<Option<&'static Component>> {
+fn direct(plan: &ImportPlan) -> Vec<Option<&'static Component>> {
     let keeps_controllers = keeps_controllers(plan);
     let is_kept = |component: &Component| keeps_controllers && [TRAEFIK, INGRESS_NGINX].contains(&component.name);
     let mut replaced = Vec::from_iter(COMPONENTS.iter().filter(|component| !is_kept(component)));
@@ -246,7 +246,7 @@ fn direct(plan: &Plan) -> Vec<Option<&'static Component>> {
     plan.items.iter().map(of).collect()
 }
 
-pub fn leave_out(plan: &mut Plan) {
+pub fn leave_out(plan: &mut ImportPlan) {
     let mut components = direct(plan);
     let needed_kinds = follow_releases(plan, &mut components);
 
@@ -272,7 +272,7 @@ pub fn leave_out(plan: &mut Plan) {
 
 /// Gives the objects of a Helm release the component of the whole release. Returns the groups and kinds that the releases which
 /// move have objects of: Helm cannot upgrade a release whose manifest has an unknown kind.
-fn follow_releases<'a>(plan: &'a Plan, components: &mut [Option<&'static Component>]) -> HashSet<[&'a str; 2]> {
+fn follow_releases<'a>(plan: &'a ImportPlan, components: &mut [Option<&'static Component>]) -> HashSet<[&'a str; 2]> {
     let releases = releases(plan, components);
 
     let mut needed = HashSet::new();
@@ -308,7 +308,7 @@ fn is_shared(item: &Item) -> bool {
     KINDS.contains(&item.kind()) || defined_group == GATEWAY_API || item.group() == GATEWAY_API
 }
 
-fn replace(plan: &mut Plan, at: usize, component: &Component) {
+fn replace(plan: &mut ImportPlan, at: usize, component: &Component) {
     let is_exposed = ["LoadBalancer", "NodePort"].contains(&ServiceSpec::new(plan.items[at].spec()).type_());
     if is_exposed && ![TRAEFIK, INGRESS_NGINX].contains(&component.name) {
         let message = format!(

@@ -1,13 +1,13 @@
 //! Translates the forwards, hosts and rewrites of CoreDNS into the ConfigMap `kube-dns`.
 use crate::import::{
     item::{Fate, Mode},
-    plan::Plan,
+    plan::ImportPlan,
 };
 use sampan_api::views::ConfigMap;
 use sampan_corefile::Translation;
 use serde_json::json;
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     let mut settings = Translation::default();
     for name in ["coredns", "rke2-coredns-rke2-coredns", "coredns-custom"] {
         let Some(at) = plan.position(&format!("configmap/kube-system/{name}")) else {

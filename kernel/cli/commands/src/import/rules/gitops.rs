@@ -1,6 +1,6 @@
 //! Holds back what applies a repository, since it would install again what Sampan replaces and undo the translations.
 use super::programs::image_name;
-use crate::import::{item::Item, plan::Plan};
+use crate::import::{item::Item, plan::ImportPlan};
 
 /// Returns the tool that an object tells what to apply. Without such objects its controllers do nothing, whatever they are called.
 fn tool_of_object(item: &Item) -> Option<&'static str> {
@@ -23,7 +23,7 @@ fn tool_of_workload(item: &Item) -> Option<&'static str> {
         })
 }
 
-pub fn hold(plan: &mut Plan) {
+pub fn hold(plan: &mut ImportPlan) {
     for at in plan.select(Item::moves) {
         let item = &plan.items[at];
         if let Some(tool) = tool_of_object(item).or_else(|| tool_of_workload(item)) {

@@ -18,7 +18,7 @@ use crate::{
     import::{
         guard::{GATEWAY_API, Scope},
         item::{Fate, Item, Mode},
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
     },
 };
 use controller::Controller;
@@ -40,7 +40,7 @@ fn component_of(controller: &str) -> Option<&'static str> {
     }
 }
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     let is_controller = |item: &Item| program(item).is_some() && item.controller().is_none();
     let is_kept = plan.items.iter().any(|item| item.moves() && is_controller(item));
     if is_kept {
@@ -82,7 +82,7 @@ pub fn apply(plan: &mut Plan) {
     hold_own_class(plan, &controllers);
 }
 
-fn leave_ports(plan: &mut Plan) {
+fn leave_ports(plan: &mut ImportPlan) {
     plan.flags.push("--ingress-http 0 --ingress-https 0".to_owned());
     plan.tell(
         Section::Attention,
@@ -102,13 +102,13 @@ fn leave_ports(plan: &mut Plan) {
     }
 }
 
-fn give_to_proxy(plan: &mut Plan, class: usize) {
+fn give_to_proxy(plan: &mut ImportPlan, class: usize) {
     plan.items[class].set(&[SPEC], json!({"controller": CONTROLLER}));
     plan.translated(class, "Sampan's proxy serves the Ingresses of this class.", "");
 }
 
 /// Gives a controller's classes to the proxy, and holds back the Ingresses that only the proxy would count among them.
-fn take_classes(plan: &mut Plan, controller: &mut Controller) {
+fn take_classes(plan: &mut ImportPlan, controller: &mut Controller) {
     let name = controller.annotated_class.clone();
     let ingresses = plan.moving("Ingress");
     let is_used = ingresses.iter().any(|at| class_of(&plan.items[*at]) == name);
@@ -141,7 +141,7 @@ fn take_classes(plan: &mut Plan, controller: &mut Controller) {
     }
 }
 
-fn take_gateway_classes(plan: &mut Plan, is_kept: bool) {
+fn take_gateway_classes(plan: &mut ImportPlan, is_kept: bool) {
     for at in plan.select(|item| item.moves() && item.is(GATEWAY_API, "GatewayClass")) {
         let component = component_of(plan.items[at].text("/spec/controllerName"));
         if component.is_none() || (is_kept && component != Some(CILIUM)) {
@@ -166,7 +166,7 @@ fn take_gateway_classes(plan: &mut Plan, is_kept: bool) {
     }
 }
 
-fn take_unclaimed_classes(plan: &mut Plan) {
+fn take_unclaimed_classes(plan: &mut ImportPlan) {
     for at in plan.moving("IngressClass") {
         if component_of(IngressClassSpec::new(plan.items[at].spec()).controller()).is_none() {
             continue;
@@ -183,7 +183,7 @@ fn take_unclaimed_classes(plan: &mut Plan) {
     }
 }
 
-fn doubt_several(plan: &Plan, controllers: &mut [Controller]) {
+fn doubt_several(plan: &ImportPlan, controllers: &mut [Controller]) {
     let ingresses = plan.moving("Ingress");
     let used = BTreeSet::from_iter(ingresses.iter().map(|at| class_of(&plan.items[*at]).to_owned()));
     let is_used = |controller: &&mut Controller| !controller.classes.is_disjoint(&used);
@@ -198,7 +198,7 @@ fn doubt_several(plan: &Plan, controllers: &mut [Controller]) {
 }
 
 /// Sampan serves its own class without an IngressClass, and without the settings of the source's controllers.
-fn hold_own_class(plan: &mut Plan, controllers: &[Controller]) {
+fn hold_own_class(plan: &mut ImportPlan, controllers: &[Controller]) {
     if controllers.is_empty() || controllers.iter().any(|one| one.classes.contains(OWN_CLASS)) {
         return;
     }
@@ -214,7 +214,7 @@ fn hold_own_class(plan: &mut Plan, controllers: &[Controller]) {
 }
 
 /// Sampan serves an Ingress without a class, unless another controller has the default class.
-fn hold_classless(plan: &mut Plan, controllers: &[Controller]) {
+fn hold_classless(plan: &mut ImportPlan, controllers: &[Controller]) {
     let classes = plan.moving("IngressClass");
     let is_foreign_default = |at: &usize| {
         let class = &plan.items[*at];

@@ -2,7 +2,7 @@
 use super::allow_list::{AllowList, Argument, arguments};
 use crate::import::{
     guard::Scope,
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use sampan_api::views::ServiceSpec;
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ const ADVICE: [(&str, &str, &str); 4] = [
 /// The admission plugins whose work Sampan always does.
 const PLUGINS: [&str; 3] = ["NodeRestriction", "PodSecurity", "ServiceAccount"];
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     let mut seen = BTreeSet::new();
     for at in plan.select(|item| item.kind() == "Node") {
         let words = plan.items[at].annotation("k3s.io/node-args");
@@ -75,7 +75,7 @@ fn flags(words: &[String]) -> Vec<Argument> {
     all
 }
 
-fn judge(plan: &mut Plan, node: usize, flag: &Argument) {
+fn judge(plan: &mut ImportPlan, node: usize, flag: &Argument) {
     if let Some((_, message, next)) = ADVICE.iter().find(|(start, ..)| flag.name.starts_with(start)) {
         return plan.note(Section::Attention, node, message, next);
     }
@@ -99,7 +99,7 @@ fn judge(plan: &mut Plan, node: usize, flag: &Argument) {
     plan.hold_pods(&cause, "", message, next);
 }
 
-fn hold_node_ports(plan: &mut Plan, cause: &str) {
+fn hold_node_ports(plan: &mut ImportPlan, cause: &str) {
     const TYPES: &[&str] = &["NodePort", "LoadBalancer"];
     let exposed =
         plan.select(|item| item.kind() == "Service" && TYPES.contains(&ServiceSpec::new(item.spec()).type_()));

@@ -23,15 +23,15 @@ pub use check::{not_copied, note_warning};
 pub use nodes::check_nodes;
 pub use ranges::service_addresses;
 
-use super::plan::{Options, Plan};
+use super::plan::{ImportPlan, Options};
 use anyhow::{Result, bail};
 use serde_json::Value;
 
 /// # Errors
 /// If the options accept something that holds nothing back.
-pub fn plan(mut objects: Vec<Value>, options: Options) -> Result<Plan> {
+pub fn plan(mut objects: Vec<Value>, options: Options) -> Result<ImportPlan> {
     clean::add_namespaces(&mut objects);
-    let mut plan = Plan::new(objects, options);
+    let mut plan = ImportPlan::new(objects, options);
 
     // What is left out comes first, and what is held back after what it may protect has been added.
     for rules in [

@@ -3,7 +3,7 @@ use crate::{
     any_object::SPEC,
     import::{
         item::{Fate, Mode},
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
     },
 };
 use sampan_api::{
@@ -33,7 +33,7 @@ fn is_automatic(key: &str) -> bool {
             .is_some_and(|(domain, _)| DOMAINS.contains(&domain) || domain.ends_with("sampan.dev"))
 }
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     for at in plan.moving("Node") {
         // Taints of the wrong type would be missing from the patch.
         if let Err(wrong) = NodeSpec::checked(plan.items[at].spec()) {
@@ -76,7 +76,7 @@ pub fn apply(plan: &mut Plan) {
 }
 
 /// Compares the plan with the nodes that have joined the new cluster.
-pub fn check_nodes(plan: &mut Plan) {
+pub fn check_nodes(plan: &mut ImportPlan) {
     let nodes = std::mem::take(&mut plan.options.new_nodes);
     let nodes = Vec::from_iter(nodes.iter().map(Node::new));
 

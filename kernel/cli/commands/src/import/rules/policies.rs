@@ -11,7 +11,7 @@ use super::{
 use crate::import::{
     guard::Scope,
     item::{Fate, Item, Mode},
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use ipnet::IpNet;
 use label_selector::Selector;
@@ -29,7 +29,7 @@ fn is_replaced_proxy(item: &Item) -> bool {
 }
 
 /// Closes the pods that a policy without an equivalent selects, and the routes if a replaced ingress controller is among them.
-fn hold(plan: &mut Plan, at: usize, pods: &Pods, selectors: Vec<Value>, message: &str) {
+fn hold(plan: &mut ImportPlan, at: usize, pods: &Pods, selectors: Vec<Value>, message: &str) {
     plan.leave_behind(at);
     let cause = plan.items[at].id.clone();
     let namespace = plan.items[at].namespace().to_owned();
@@ -83,13 +83,13 @@ fn allows_all(policy: &Item, direction: &str) -> bool {
 }
 
 /// Returns the workloads that a NetworkPolicy applies to.
-fn selected_by(policy: &Item, plan: &Plan, pods: &Pods) -> Vec<usize> {
+fn selected_by(policy: &Item, plan: &ImportPlan, pods: &Pods) -> Vec<usize> {
     let selector = NetworkPolicySpec::new(policy.spec()).pod_selector();
     pods.selected(plan, policy.namespace(), selector.json().clone())
 }
 
 /// Holds the Ingresses back if NetworkPolicies limit the clients or the backends of their controller. None applies to Sampan's proxy.
-fn hold_guarded_ingresses(plan: &mut Plan, pods: &Pods) {
+fn hold_guarded_ingresses(plan: &mut ImportPlan, pods: &Pods) {
     let of_clients = (
         "The policy limits who reaches an ingress controller that Sampan replaces. It does not apply to Sampan's proxy.",
         "Give each Ingress the annotation nginx.ingress.kubernetes.io/allowlist-source-range.",
@@ -129,7 +129,7 @@ fn is_foreign_policy(item: &Item) -> bool {
     (is_of_network && kind.ends_with("NetworkPolicy") && !kind.starts_with("Staged")) || kind == "PodSecurityPolicy"
 }
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     let pods = Pods::new(plan);
     let inside = blocks::inside(plan);
     blocks::narrow(plan, inside.as_deref());
@@ -170,7 +170,7 @@ fn admits(rule: NetworkPolicyIngressRule<'_>, home: &str, namespace: &Value, pod
 }
 
 /// Names the policies that admit a replaced ingress controller but not Sampan's proxy, which policies see as ingress-nginx.
-fn note_admitted_proxies(plan: &mut Plan, pods: &Pods) {
+fn note_admitted_proxies(plan: &mut ImportPlan, pods: &Pods) {
     let proxy_namespace = json!({NAMESPACE_NAME: "ingress-nginx", "app.kubernetes.io/name": "ingress-nginx"});
     let proxy = json!({"app.kubernetes.io/name": "ingress-nginx", "app.kubernetes.io/instance": "ingress-nginx", "app.kubernetes.io/component": "controller"});
     for controller in
@@ -206,7 +206,7 @@ fn note_admitted_proxies(plan: &mut Plan, pods: &Pods) {
     }
 }
 
-fn translate(plan: &mut Plan, at: usize, pods: &Pods, inside: Option<&[IpNet]>) {
+fn translate(plan: &mut ImportPlan, at: usize, pods: &Pods, inside: Option<&[IpNet]>) {
     let old = plan.items[at].clone();
     let rules = old.list("/specs").iter().chain([old.spec()]);
     let mut rules = Vec::from_iter(rules.filter(|rule| !rule.is_null()));

@@ -1,5 +1,5 @@
 //! Finds the address ranges of the old cluster. Services keep their addresses, and settings may name the range of pods.
-use crate::import::plan::Plan;
+use crate::import::plan::ImportPlan;
 use ipnet::IpNet;
 use sampan_api::{
     pod_model::cidr,
@@ -7,7 +7,7 @@ use sampan_api::{
 };
 use std::net::IpAddr;
 
-pub fn service_addresses(plan: &Plan) -> Vec<IpAddr> {
+pub fn service_addresses(plan: &ImportPlan) -> Vec<IpAddr> {
     let services = plan
         .items
         .iter()
@@ -36,7 +36,7 @@ fn parsed<'a>(ranges: impl Iterator<Item = &'a str>) -> Vec<IpNet> {
     ranges.filter_map(cidr::parse).collect()
 }
 
-pub fn find(plan: &mut Plan) {
+pub fn find(plan: &mut ImportPlan) {
     let stated = plan
         .find("servicecidr/kubernetes")
         .map(|range| parsed(ServiceCIDRSpec::new(range.spec()).cidrs().iter()));

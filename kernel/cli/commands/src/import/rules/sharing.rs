@@ -1,7 +1,7 @@
 //! Allows the hosts and external addresses that the source's namespaces use, and names the Services that need to consent.
 use crate::import::{
     item::Mode,
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use network_annotations::{
     backends::{self, SHARE_SERVICE},
@@ -12,13 +12,13 @@ use sampan_api::views::ServiceSpec;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     share_hosts(plan);
     allow_external_addresses(plan);
     name_foreign_services(plan);
 }
 
-fn share_hosts(plan: &mut Plan) {
+fn share_hosts(plan: &mut ImportPlan) {
     let certificates = plan.select(|item| item.moves() && item.is("cert-manager.io", "Certificate"));
     let mut claims = Vec::from_iter(
         certificates
@@ -43,7 +43,7 @@ fn share_hosts(plan: &mut Plan) {
     }
 }
 
-fn allow_external_addresses(plan: &mut Plan) {
+fn allow_external_addresses(plan: &mut ImportPlan) {
     let mut specs = BTreeMap::<String, Vec<Value>>::new();
     for service in plan.moving("Service").into_iter().map(|at| &plan.items[at]) {
         if !ServiceSpec::new(service.spec()).external_ips().is_empty() {
@@ -70,7 +70,7 @@ fn allow_external_addresses(plan: &mut Plan) {
 }
 
 /// Consent is left to the operator, since the source's NetworkPolicies may have kept the ingress controller out.
-fn name_foreign_services(plan: &mut Plan) {
+fn name_foreign_services(plan: &mut ImportPlan) {
     let grants = plan.select(|item| item.moves() && item.is("gateway.networking.k8s.io", "ReferenceGrant"));
     for at in plan.moving("Ingress") {
         let items = &plan.items;

@@ -3,7 +3,7 @@ use crate::{
     any_object::SPEC,
     import::{
         item::{ANNOTATIONS, Fate, Item, Mode},
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
     },
 };
 use sampan_api::views::{
@@ -34,7 +34,7 @@ const SYSTEM_PATHS: [&str; 13] = [
     "/opt/cni",
 ];
 
-pub fn apply(plan: &mut Plan) {
+pub fn apply(plan: &mut ImportPlan) {
     for at in plan.moving("StorageClass") {
         class(plan, at);
     }
@@ -50,7 +50,7 @@ pub fn apply(plan: &mut Plan) {
     }
 }
 
-fn class(plan: &mut Plan, at: usize) {
+fn class(plan: &mut ImportPlan, at: usize) {
     let class = &mut plan.items[at];
     let is_other_default = class.annotation(IS_DEFAULT) == "true" && class.name() != "local";
     let provisioner = StorageClass::new(&class.object).provisioner();
@@ -76,7 +76,7 @@ fn class(plan: &mut Plan, at: usize) {
     }
 }
 
-fn volume(plan: &mut Plan, at: usize) {
+fn volume(plan: &mut ImportPlan, at: usize) {
     let volume = &mut plan.items[at];
     let has_driver = PersistentVolumeSpec::new(volume.spec()).csi().json().is_object();
     if !volume.label(sampan_api::storage::NODE_LABEL).is_empty() && has_driver {
@@ -123,7 +123,7 @@ fn volume(plan: &mut Plan, at: usize) {
 }
 
 /// Keeps a node that lacks the hostPath of a volume from creating it empty.
-fn require_host_path(plan: &mut Plan, at: usize) {
+fn require_host_path(plan: &mut ImportPlan, at: usize) {
     let spec = PersistentVolumeSpec::new(plan.items[at].spec());
     let host_path = spec.host_path();
     let creates = host_path.json().is_object() && ["", "DirectoryOrCreate"].contains(&host_path.type_());
@@ -165,11 +165,11 @@ fn claims_of(workload: &Item) -> Vec<String> {
 }
 
 /// Returns the workloads that use a claim.
-pub fn users_of(plan: &Plan, namespace: &str, claim: &str) -> Vec<usize> {
+pub fn users_of(plan: &ImportPlan, namespace: &str, claim: &str) -> Vec<usize> {
     plan.workloads(|workload| workload.namespace() == namespace && claims_of(workload).iter().any(|name| name == claim))
 }
 
-fn claim(plan: &mut Plan, at: usize) {
+fn claim(plan: &mut ImportPlan, at: usize) {
     let claim = &mut plan.items[at];
     claim.remove_where(ANNOTATIONS, |key| {
         key.starts_with("pv.kubernetes.io/")
@@ -192,7 +192,7 @@ fn claim(plan: &mut Plan, at: usize) {
 }
 
 /// A pod waits for a missing claim, but a StatefulSet creates it.
-fn missing_claims(plan: &mut Plan, at: usize) {
+fn missing_claims(plan: &mut ImportPlan, at: usize) {
     let set = &plan.items[at];
     let is_missing = |name: &String| {
         plan.find(&format!("persistentvolumeclaim/{}/{name}", set.namespace()))
@@ -209,7 +209,7 @@ fn missing_claims(plan: &mut Plan, at: usize) {
     }
 }
 
-fn host_paths(plan: &mut Plan, at: usize) {
+fn host_paths(plan: &mut ImportPlan, at: usize) {
     let workload = &plan.items[at];
     let is_written = |volume: &Volume<'_>| {
         let mut mounts = workload.containers().flat_map(Container::volume_mounts);

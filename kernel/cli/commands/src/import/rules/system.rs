@@ -1,7 +1,7 @@
 //! Leaves out the objects that Kubernetes makes for itself. Sampan has its own.
 use crate::import::{
     item::{Fate, Item, Mode},
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
 };
 use sampan_api::views::{APIServiceSpec, Role, RoleBinding, Secret, ServiceSpec, Subject};
 use std::collections::HashSet;
@@ -78,7 +78,7 @@ fn is_own(item: &Item, accounts: &HashSet<String>) -> bool {
     }
 }
 
-fn is_derived(item: &Item, plan: &Plan) -> bool {
+fn is_derived(item: &Item, plan: &ImportPlan) -> bool {
     match item.kind() {
         "EndpointSlice" => item
             .label("endpointslice.kubernetes.io/managed-by")
@@ -91,7 +91,7 @@ fn is_derived(item: &Item, plan: &Plan) -> bool {
     }
 }
 
-pub fn leave_out(plan: &mut Plan) {
+pub fn leave_out(plan: &mut ImportPlan) {
     let bindings = plan.items.iter().filter(|item| is_default_rbac(item));
     let subjects = bindings.flat_map(|binding| RoleBinding::new(&binding.object).subjects());
     let accounts = subjects.filter(|subject| subject.kind() == "ServiceAccount");

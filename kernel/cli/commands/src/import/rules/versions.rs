@@ -3,7 +3,7 @@ use crate::{
     any_object::STATUS,
     import::{
         item::{Fate, Item, LABELS, Mode},
-        plan::Plan,
+        plan::ImportPlan,
     },
 };
 use sampan_api::views::{DeploymentSpec, ReplicaSetSpec};
@@ -44,7 +44,7 @@ fn needs_history(workload: &Item) -> bool {
     }
 }
 
-pub fn keep(plan: &mut Plan) {
+pub fn keep(plan: &mut ImportPlan) {
     let mut active = HashMap::<_, Vec<_>>::new();
     let is_derived_set = |item: &Item| item.kind() == "ReplicaSet" && item.fate == Fate::Derived;
     for at in plan.select(|item| is_derived_set(item) && ReplicaSetSpec::new(item.spec()).replicas() != 0) {
@@ -64,7 +64,7 @@ pub fn keep(plan: &mut Plan) {
 }
 
 /// Lets a ReplicaSet move ahead of its Deployment, which adopts it and goes on with the rollout where that stood.
-fn bring_along(plan: &mut Plan, at: usize) {
+fn bring_along(plan: &mut ImportPlan, at: usize) {
     let set = &mut plan.items[at];
     let labels = set.pod().metadata().labels().json().clone();
     set.set(LABELS, labels);
@@ -75,7 +75,7 @@ fn bring_along(plan: &mut Plan, at: usize) {
     plan.translated(at, message, "");
 }
 
-fn hold(plan: &mut Plan, at: usize) {
+fn hold(plan: &mut ImportPlan, at: usize) {
     let workload = &plan.items[at];
     let next = if workload.kind() == "Deployment" {
         "Export its ReplicaSets too, or use --from-kubeconfig."

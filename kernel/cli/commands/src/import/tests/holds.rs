@@ -1,6 +1,6 @@
 //! Tests of what an import does not understand, and of its advice.
 use super::{NODE, held, item, objects, of, planned, web};
-use crate::import::{Options, Plan, item::Item, plan, plan::Section, read_exports, report_text};
+use crate::import::{ImportPlan, Options, item::Item, plan, plan::Section, read_exports, report_text};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::json;
 use std::io::Write;
@@ -26,7 +26,7 @@ pub fn ingress(name: &str, hosts: &[&str]) -> String {
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": name}, "spec": {"rules": rules}}).to_string()
 }
 
-fn causes(plan: &Plan, section: Section) -> Vec<&str> {
+fn causes(plan: &ImportPlan, section: Section) -> Vec<&str> {
     let findings = plan.findings.iter().filter(|(finding, _)| finding.section == section);
     findings.flat_map(|(_, ids)| ids).map(String::as_str).collect()
 }

@@ -2,7 +2,7 @@
 use super::routes::Routes;
 use crate::import::{
     item::Item,
-    plan::Plan,
+    plan::ImportPlan,
     rules::{
         allow_list::{AllowList, Argument, arguments},
         programs::{TRAEFIK, program, program_of},
@@ -52,7 +52,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    pub fn new(plan: &Plan, at: usize) -> Self {
+    pub fn new(plan: &ImportPlan, at: usize) -> Self {
         let workload = &plan.items[at];
         let mut controller = Controller {
             at,
@@ -130,7 +130,7 @@ impl Controller {
         });
     }
 
-    pub fn routes(&self, plan: &Plan) -> Routes {
+    pub fn routes(&self, plan: &ImportPlan) -> Routes {
         let mut routes = Routes::all(plan);
         routes.classes.clone_from(&self.classes);
         routes.gateway_classes.retain(|_| self.is_traefik);

@@ -3,7 +3,7 @@ use super::{controller::Controller, routes::class_of};
 use crate::import::{
     guard::{self, ADMISSION},
     item::{Fate, Mode},
-    plan::Plan,
+    plan::ImportPlan,
 };
 use network_annotations::ingress::OWN_CLASS;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ fn key(name: &str) -> String {
     format!("nginx.ingress.kubernetes.io/{name}")
 }
 
-pub fn apply(plan: &mut Plan, controller: &Controller) {
+pub fn apply(plan: &mut ImportPlan, controller: &Controller) {
     let workload = &plan.items[controller.at];
     let name = format!("import-{}-{}", workload.namespace(), workload.name());
     if !controller.settings.is_empty() && !controller.classes.is_empty() {
@@ -24,7 +24,7 @@ pub fn apply(plan: &mut Plan, controller: &Controller) {
     }
 }
 
-fn annotate(plan: &mut Plan, controller: &Controller) {
+fn annotate(plan: &mut ImportPlan, controller: &Controller) {
     for at in plan.moving("Ingress") {
         if !controller.classes.contains(class_of(&plan.items[at])) {
             continue;
@@ -45,7 +45,7 @@ fn annotate(plan: &mut Plan, controller: &Controller) {
     }
 }
 
-fn add_policy(plan: &mut Plan, controller: &Controller, name: &str) {
+fn add_policy(plan: &mut ImportPlan, controller: &Controller, name: &str) {
     let mutations = controller.settings.iter().map(|setting| {
         let has_own = setting
             .unless
@@ -80,7 +80,7 @@ fn add_policy(plan: &mut Plan, controller: &Controller, name: &str) {
 }
 
 /// The proxy takes the Secret of an entry without hosts for each host that has no other. So the key stays in its namespace.
-fn add_certificate(plan: &mut Plan, name: &str, namespace: &str, secret: &str) {
+fn add_certificate(plan: &mut ImportPlan, name: &str, namespace: &str, secret: &str) {
     let known = plan.position(&format!("secret/{namespace}/{secret}"));
     if let Some(at) = known.filter(|at| matches!(plan.items[*at].fate, Fate::Replaced(_))) {
         plan.revive(at);

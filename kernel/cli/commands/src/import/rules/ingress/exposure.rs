@@ -4,7 +4,7 @@ use crate::{
     any_object::{METADATA, SPEC},
     import::{
         item::{ANNOTATIONS as ANNOTATION_PATH, Item},
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
         rules::{allow_list::AllowList, balancers::pool_addresses},
     },
 };
@@ -51,7 +51,7 @@ fn target(port: ServicePort<'_>, workload: &Item) -> i64 {
 }
 
 /// Returns whether a Service has only private addresses of a pool, while a node has a public one.
-fn is_behind_nodes(plan: &Plan, service: &Item) -> bool {
+fn is_behind_nodes(plan: &ImportPlan, service: &Item) -> bool {
     let is_public = |address: &str| address.parse().is_ok_and(|address: Ipv4Addr| !address.is_private());
     let nodes = plan.items.iter().filter(|item| item.kind() == "Node");
     let mut of_nodes = nodes.flat_map(|node| Node::new(&node.object).status().addresses());
@@ -59,7 +59,7 @@ fn is_behind_nodes(plan: &Plan, service: &Item) -> bool {
     !own.is_empty() && !own.iter().any(|one| is_public(one)) && of_nodes.any(|one| is_public(one.address()))
 }
 
-fn is_for_all(plan: &Plan, service: &Item) -> bool {
+fn is_for_all(plan: &ImportPlan, service: &Item) -> bool {
     // Source ranges of the wrong type must not read as none.
     let Ok(spec) = ServiceSpec::checked(service.spec()) else {
         return false;
@@ -90,7 +90,7 @@ fn host_ports(workload: &Item) -> Ports {
 }
 
 /// Returns the ports of a controller. A partial export without its Services does not tell them.
-pub fn read(plan: &mut Plan, controller: &mut Controller) -> Option<Ports> {
+pub fn read(plan: &mut ImportPlan, controller: &mut Controller) -> Option<Ports> {
     let workload = plan.items[controller.at].clone();
     let services = plan.select(|item| item.kind() == "Service" && item.selects(&workload));
     let mut ports = host_ports(&workload);
@@ -136,7 +136,7 @@ pub fn read(plan: &mut Plan, controller: &mut Controller) -> Option<Ports> {
 }
 
 /// Lets a controller's Service lead to Sampan's proxy, so that its name and its addresses stay.
-fn lead_to_proxy(plan: &mut Plan, at: usize) {
+fn lead_to_proxy(plan: &mut ImportPlan, at: usize) {
     let old = plan.items[at].clone();
     let spec = ServiceSpec::new(old.spec());
 

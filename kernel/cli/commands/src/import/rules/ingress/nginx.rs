@@ -6,7 +6,7 @@ use super::{
 };
 use crate::import::{
     item::Fate,
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
     rules::{allow_list::AllowList, programs::INGRESS_NGINX},
 };
 use network_annotations::nginx::config_map::{is_inherited, is_overridden, restricts};
@@ -40,7 +40,7 @@ const HARMLESS_KEYS: AllowList = AllowList(
 
 const ALLOW_LISTS: [&str; 2] = ["whitelist-source-range", "allowlist-source-range"];
 
-pub fn read(plan: &mut Plan, controller: &mut Controller, ports: Option<&Ports>) {
+pub fn read(plan: &mut ImportPlan, controller: &mut Controller, ports: Option<&Ports>) {
     let unknown = controller
         .arguments
         .iter()
@@ -68,7 +68,7 @@ pub fn read(plan: &mut Plan, controller: &mut Controller, ports: Option<&Ports>)
     }
 }
 
-fn read_classes(plan: &Plan, controller: &mut Controller) {
+fn read_classes(plan: &ImportPlan, controller: &mut Controller) {
     let own = controller.value("controller-class").unwrap_or("k8s.io/ingress-nginx");
     let name = controller.value("ingress-class").unwrap_or("nginx").to_owned();
     let is_by_name = controller.value("ingress-class-by-name") == Some("true");
@@ -85,7 +85,7 @@ fn read_classes(plan: &Plan, controller: &mut Controller) {
 }
 
 /// Returns the namespace and the name of the object that a flag names.
-fn reference(plan: &Plan, controller: &Controller, flag: &str) -> Option<(String, String)> {
+fn reference(plan: &ImportPlan, controller: &Controller, flag: &str) -> Option<(String, String)> {
     let own = plan.items[controller.at].namespace();
     let value = controller.value(flag)?.replace("$(POD_NAMESPACE)", own);
     let (namespace, name) = value.split_once('/').unwrap_or((own, &value));
@@ -93,7 +93,7 @@ fn reference(plan: &Plan, controller: &Controller, flag: &str) -> Option<(String
 }
 
 /// Returns the settings that annotations can stand for.
-fn read_config_map(plan: &mut Plan, controller: &mut Controller) -> BTreeMap<String, String> {
+fn read_config_map(plan: &mut ImportPlan, controller: &mut Controller) -> BTreeMap<String, String> {
     let Some((namespace, name)) = reference(plan, controller, "configmap") else {
         return BTreeMap::new();
     };

@@ -2,7 +2,7 @@
 use crate::import::{
     guard::{GATEWAY_API, Scope},
     item::Item,
-    plan::Plan,
+    plan::ImportPlan,
 };
 use network_annotations::ingress::{CLASS, CONTROLLER, class_name};
 use sampan_api::views::{IngressClassSpec, IngressSpec};
@@ -31,7 +31,7 @@ pub struct Routes {
 
 impl Routes {
     /// Returns all routes that Sampan's proxy takes over.
-    pub fn all(plan: &Plan) -> Self {
+    pub fn all(plan: &ImportPlan) -> Self {
         let names = |is_of_proxy: fn(&Item) -> bool| {
             let classes = plan.items.iter().filter(|item| is_of_proxy(item));
             BTreeSet::from_iter(classes.map(|class| class.name().to_owned()))
@@ -46,7 +46,7 @@ impl Routes {
     }
 
     /// Holds the routes back with their classes, and lets the cluster refuse further ones.
-    pub fn hold(self, plan: &mut Plan, cause: &str, message: &str, next: &str) {
+    pub fn hold(self, plan: &mut ImportPlan, cause: &str, message: &str, next: &str) {
         let is_gateway = |item: &Item| {
             item.is(GATEWAY_API, "Gateway") && self.gateway_classes.contains(item.text("/spec/gatewayClassName"))
         };
@@ -75,7 +75,7 @@ impl Routes {
 }
 
 /// Holds back the Ingresses that would get requests for some hosts.
-pub fn hold_hosts(plan: &mut Plan, cause: &str, mut hosts: BTreeSet<String>, message: &str, next: &str) {
+pub fn hold_hosts(plan: &mut ImportPlan, cause: &str, mut hosts: BTreeSet<String>, message: &str, next: &str) {
     // Traefik may prefer a rule with a wildcard, or without a host, to one with a plain host.
     let ends = hosts
         .iter()

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::import::{
     item::Item,
-    plan::{Plan, Section},
+    plan::{ImportPlan, Section},
     rules::allow_list::{AllowList, Argument},
 };
 use network_annotations::{Meaning, ingress::meaning};
@@ -38,7 +38,7 @@ const PUBLIC_NAMES: [(i64, [&str; 2]); 2] = [(80, ["web", "http"]), (443, ["webs
 /// The settings of each entry point, by its name.
 type EntryPoints = BTreeMap<String, BTreeMap<String, String>>;
 
-pub fn read(plan: &mut Plan, controller: &mut Controller, ports: Option<&Ports>) {
+pub fn read(plan: &mut ImportPlan, controller: &mut Controller, ports: Option<&Ports>) {
     let classes = plan.moving("IngressClass").into_iter().map(|at| &plan.items[at]);
     let classes =
         classes.filter(|class| IngressClassSpec::new(class.spec()).controller() == "traefik.io/ingress-controller");
@@ -79,7 +79,7 @@ pub fn read(plan: &mut Plan, controller: &mut Controller, ports: Option<&Ports>)
 }
 
 /// Traefik matches prefixes within a segment and ranks rules in its own way, so closing the paths of an Ingress is not enough.
-fn hold_overlaps(plan: &mut Plan, controller: &Controller) {
+fn hold_overlaps(plan: &mut ImportPlan, controller: &Controller) {
     let takes_requests = |(key, value): (&str, &str)| {
         key.starts_with("traefik.") && (key.ends_with("router.priority") || meaning(key, value) == Meaning::Restriction)
     };
@@ -97,7 +97,7 @@ fn hold_overlaps(plan: &mut Plan, controller: &Controller) {
     }
 }
 
-fn hold_external_names(plan: &mut Plan, controller: &Controller) {
+fn hold_external_names(plan: &mut ImportPlan, controller: &Controller) {
     let has_external_name = |ingress: &Item| {
         let spec = IngressSpec::new(ingress.spec());
         let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::import::{
     item::{Fate, Item},
-    plan::Plan,
+    plan::ImportPlan,
     rules::{allow_list::AllowList, programs::TRAEFIK},
 };
 use regex::Regex;
@@ -45,7 +45,7 @@ fn default_certificate(item: &Item) -> Option<(String, String)> {
     (is_store && !secret.is_empty()).then(|| (item.namespace().to_owned(), secret.to_owned()))
 }
 
-pub fn apply(plan: &mut Plan, controllers: &mut [Controller]) {
+pub fn apply(plan: &mut ImportPlan, controllers: &mut [Controller]) {
     for at in plan.select(|item| item.fate == Fate::Replaced(TRAEFIK) && item.group().starts_with("traefik.")) {
         let item = plan.items[at].clone();
         if let Some(secret) = default_certificate(&item) {
@@ -74,7 +74,7 @@ pub fn apply(plan: &mut Plan, controllers: &mut [Controller]) {
     }
 }
 
-fn hold_routes(plan: &mut Plan, item: &Item) {
+fn hold_routes(plan: &mut ImportPlan, item: &Item) {
     let rules = item.list("/spec/routes").iter();
     let hosts: Option<BTreeSet<_>> = rules.map(|rule| host_of(text(rule, "/match"))).collect();
     if let Some(hosts) = hosts.filter(|hosts| !hosts.is_empty()) {

@@ -5,7 +5,7 @@ use crate::{
     import::{
         guard::Scope,
         item::Fate,
-        plan::{Plan, Section},
+        plan::{ImportPlan, Section},
         rules::components::CILIUM,
     },
 };
@@ -23,13 +23,13 @@ const DIRECTIONS: [(&str, &str); 2] = [
 ];
 
 /// Returns the ranges of pods in the new cluster. Without one yet, they are those that the report tells to install.
-fn pod_ranges(plan: &Plan) -> &[IpNet] {
+fn pod_ranges(plan: &ImportPlan) -> &[IpNet] {
     let new = &plan.options.new_pod_ranges;
     if new.is_empty() { &plan.pod_ranges } else { new }
 }
 
 /// Returns the addresses that Cilium's ranges do not match, if they are known.
-pub fn inside(plan: &Plan) -> Option<Vec<IpNet>> {
+pub fn inside(plan: &ImportPlan) -> Option<Vec<IpNet>> {
     let matches_nodes = |at: &usize| {
         let mode = ConfigMap::new(&plan.items[*at].object)
             .data()
@@ -82,7 +82,7 @@ fn narrowed(mut spec: Value, inside: Option<&[IpNet]>) -> Result<Value, String> 
 }
 
 /// Narrows the NetworkPolicies of a source with Cilium, and lets the cluster refuse later ones that would admit pods by a range.
-pub fn narrow(plan: &mut Plan, inside: Option<&[IpNet]>) {
+pub fn narrow(plan: &mut ImportPlan, inside: Option<&[IpNet]>) {
     let is_running = |kind: &str| ["DaemonSet", "CiliumNode"].contains(&kind);
     let has_cilium = plan
         .items

@@ -1,7 +1,7 @@
 //! Judges the objects and settings of the network plugins that Sampan replaces, apart from their policies.
 use crate::import::{
     item::{Fate, Item},
-    plan::Plan,
+    plan::ImportPlan,
     rules::{
         allow_list::{AllowList, arguments},
         components::CILIUM,
@@ -39,7 +39,7 @@ pub fn is_unknown_kind(item: &Item) -> bool {
     is_of_plugin && !is_generated && !HARMLESS_KINDS.has(item.any_kind(), "")
 }
 
-pub fn cilium_settings(plan: &Plan) -> Vec<usize> {
+pub fn cilium_settings(plan: &ImportPlan) -> Vec<usize> {
     plan.select(|item| item.kind() == "ConfigMap" && item.name() == "cilium-config")
 }
 
@@ -66,7 +66,7 @@ fn agent_settings(workload: &Item) -> Vec<(String, String)> {
     settings
 }
 
-pub fn hold_for_settings(plan: &mut Plan) {
+pub fn hold_for_settings(plan: &mut ImportPlan) {
     let is_agent = |item: &Item| item.fate == Fate::Replaced(CILIUM) && item.kind() == "DaemonSet";
     for at in [cilium_settings(plan), plan.select(is_agent)].concat() {
         let holder = &plan.items[at];

@@ -1,5 +1,5 @@
 //! Finds the workloads whose pods a policy selects.
-use crate::import::plan::Plan;
+use crate::import::plan::ImportPlan;
 use label_selector::Selector;
 use sampan_api::views::{LabelSelector, LabelSelectorRequirement};
 use serde::Deserialize;
@@ -24,7 +24,7 @@ const ADDED_LABELS: [&str; 10] = [
 pub struct Pods(HashMap<(String, String), Vec<usize>>);
 
 impl Pods {
-    pub fn new(plan: &Plan) -> Self {
+    pub fn new(plan: &ImportPlan) -> Self {
         let mut index = HashMap::<_, Vec<_>>::new();
         for at in plan
             .workloads(|_| true)
@@ -45,7 +45,7 @@ impl Pods {
 
     /// Returns the workloads that may have pods which a selector selects, with their controllers. A selector that cannot be
     /// read selects all.
-    pub fn selected(&self, plan: &Plan, namespace: &str, mut selector: Value) -> Vec<usize> {
+    pub fn selected(&self, plan: &ImportPlan, namespace: &str, mut selector: Value) -> Vec<usize> {
         if let Some(Value::Object(labels)) = selector.get_mut(LabelSelector::MATCH_LABELS.name) {
             labels.retain(|key, _| !ADDED_LABELS.contains(&key.as_str()));
         }
