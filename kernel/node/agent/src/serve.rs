@@ -186,10 +186,8 @@ impl tower::Service<http::Request<Body>> for Dispatcher {
         if is_call(&request) {
             return tower::Service::call(&mut self.calls, request).boxed();
         }
-        let (peer, anonymous) = (
-            authorization::peer_address(request.extensions()),
-            self.anonymous.clone(),
-        );
+        let peer = authorization::peer_address(request.extensions());
+        let anonymous = self.anonymous.clone();
         let answering = self.kubelet.clone().answer_client(request.into_parts().0);
         async move {
             let response = answering.await;

@@ -255,7 +255,8 @@ fn forward_reports(
     failures: Failures,
     inputs: Sender<ControllerEvent>,
 ) {
-    let (mut status, mut events) = (data_plane.status(), data_plane.events());
+    let mut status = data_plane.status();
+    let mut events = data_plane.events();
     spawn_loop(async move {
         loop {
             let event = tokio::select! {
@@ -366,7 +367,9 @@ impl Network {
     /// A message for users, if the plans are not applied in time and the pod's namespace has NetworkPolicies.
     pub async fn pod_up(&self, pod: LocalPod) -> Result<(), NetworkError> {
         let (ready, applied) = oneshot::channel();
-        let (key, uid, ready) = (pod.key(), pod.uid.clone(), Some(ready));
+        let key = pod.key();
+        let uid = pod.uid.clone();
+        let ready = Some(ready);
         // If the controller has stopped, the wait ends at once.
         let _ = self.inputs.send(ControllerEvent::PodUp { pod, ready });
         let timeouts = (self.plugin_timeout(), POLICY_TIMEOUT);
@@ -483,7 +486,8 @@ impl Network {
 
     /// Asks on a thread of its own, so that a slow data plane holds up no change. `ask` also gets the overlay's interface.
     async fn ask_data_plane<T: Default + Send + 'static>(&self, ask: fn(&DataPlane, &str) -> T) -> T {
-        let (data_plane, interface) = (self.data_plane.clone(), self.interface.clone());
+        let data_plane = self.data_plane.clone();
+        let interface = self.interface.clone();
         let answer = sampan_tasks::spawn_blocking(move || ask(&data_plane, &interface)).await;
         answer.unwrap_or_default()
     }

@@ -62,7 +62,8 @@ pub fn claim(pods: &Path, uid: &str, count: u32, etc: &Path) -> Result<u32, Rang
         }
     }
 
-    let (Pool { ids, reserved }, size) = (Pool::read(etc)?, u64::from(count));
+    let Pool { ids, reserved } = Pool::read(etc)?;
+    let size = u64::from(count);
     let is_free = |first: &u64| {
         let overlaps = |other: &Range<u64>| other.start < first + size && *first < other.end;
         ids.contains(first) && first + size <= ids.end && !reserved.iter().chain(&taken).any(overlaps)

@@ -127,10 +127,8 @@ impl Pinning {
 
     /// Continues after a failure, so that the shared pool also grows on a full disk.
     fn write_all(&self) -> io::Result<()> {
-        let (file, text) = (
-            self.config.data.join(FILE),
-            serde_json::to_vec(self.allocator.lock().pods())?,
-        );
+        let file = self.config.data.join(FILE);
+        let text = serde_json::to_vec(self.allocator.lock().pods())?;
         let mut result = sampan_atomic_file::write(&file, &file.with_extension("json.new"), &text, Fsync::Data);
         for (dir, is_keeper) in [(self.config.pods_dir(), false), (self.config.keepers_dir(), true)] {
             for entry in fs::read_dir(dir).into_iter().flatten().flatten() {

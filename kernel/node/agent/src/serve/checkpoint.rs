@@ -35,10 +35,8 @@ pub async fn create(node: &Node, of: &ContainerName, timeout: Duration) -> Resul
 }
 
 async fn source(node: &Node, of: &ContainerName) -> Result<Source, CheckpointError> {
-    let (view, pods) = (
-        node.views.get(&of.namespace, &of.pod),
-        node.pods().await.unwrap_or_default(),
-    );
+    let view = node.views.get(&of.namespace, &of.pod);
+    let pods = node.pods().await.unwrap_or_default();
     let uid = view.ok_or(CheckpointError::NotRunning)?.uid;
 
     let image = pods.iter().find(|(pod, _)| pod.uid == uid).and_then(|(pod, actual)| {

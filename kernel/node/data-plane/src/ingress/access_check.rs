@@ -51,7 +51,8 @@ impl Guard {
         request: &mut Request<Body>,
         context: &RequestContext,
     ) -> Result<Admitted, Response<Body>> {
-        let (address, mut admitted) = (context.address, Admitted::default());
+        let address = context.address;
+        let mut admitted = Admitted::default();
         let is_listed = self.admits_address(address);
         if !is_listed && (!self.satisfy_any || self.denied.contains(address)) {
             return Err(text_response(

@@ -85,7 +85,8 @@ impl Ingress {
 
 impl AccessLog {
     fn start(&self, file: &OwnedFd) -> io::Result<SyncSender<Vec<u8>>> {
-        let (file, dropped) = (File::from(file.try_clone()?), self.dropped.clone());
+        let file = File::from(file.try_clone()?);
+        let dropped = self.dropped.clone();
         let (sender, lines) = sync_channel(MAX_WAITING);
         let thread = thread::Builder::new().name("access-log".to_owned());
         thread.spawn(move || write_lines(file, &lines, &dropped))?;
@@ -162,7 +163,8 @@ fn write_lines(mut file: File, lines: &Receiver<Vec<u8>>, dropped: &AtomicU64) {
     let mut has_failed = false;
     while let Ok(first) = lines.recv() {
         // A failed write may have left a part of a line.
-        let (mut text, mut count) = (Vec::from_iter(has_failed.then_some(b'\n')), 0);
+        let mut text = Vec::from_iter(has_failed.then_some(b'\n'));
+        let mut count = 0;
         for line in [first].into_iter().chain(lines.try_iter().take(MAX_WAITING)) {
             text.extend(line);
             text.push(b'\n');

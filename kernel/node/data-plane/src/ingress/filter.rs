@@ -34,7 +34,8 @@ const SLOW_REQUEST: Duration = Duration::from_secs(2);
 impl Proxy {
     /// Keeps the slow requests of one client from holding all instances of a filter.
     pub fn share_filters(&self) {
-        let (instances, slow) = (FilterLimits::default().turns, Instant::now() - SLOW_REQUEST);
+        let instances = FilterLimits::default().turns;
+        let slow = Instant::now() - SLOW_REQUEST;
         self.filtered.lock().retain(|_, requests| {
             requests.share(instances, slow, &self.metrics);
             Arc::strong_count(requests) > 1
@@ -108,13 +109,18 @@ impl sampan_wasm::Upstream for Backends {
         request_target::to_origin_form(&mut head);
         self.pinned.restore(&mut head.headers);
         let mut request = Request::from_parts(head, Body::filtered(body));
-        let (proxy, routing, route) = (self.proxy.clone(), self.routing.clone(), self.route.clone());
-        let (target, mut context) = (self.target, self.context.clone());
+        let proxy = self.proxy.clone();
+        let routing = self.routing.clone();
+        let route = self.route.clone();
+        let target = self.target;
+        let mut context = self.context.clone();
         let task = AbortOnDropHandle::new(self.runtime.spawn(async move {
-            let (proxy, routing, route) = (&proxy, &routing, &route);
-            Routed { proxy, routing, route }
-                .act(target, &mut request, &mut context)
-                .await
+            let routed = Routed {
+                proxy: &proxy,
+                routing: &routing,
+                route: &route,
+            };
+            routed.act(target, &mut request, &mut context).await
         }));
         Box::pin(async move {
             let response = task

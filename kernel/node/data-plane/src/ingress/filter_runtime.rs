@@ -176,7 +176,8 @@ impl Filters for LoadedFilters {
         request: Request<Body>,
         onward: Onward,
     ) -> Option<BoxFuture<'static, Response<Body>>> {
-        let (loaded, on_failure) = (self.by_slot.read().get(name)?.clone(), self.on_failure.clone());
+        let loaded = self.by_slot.read().get(name)?.clone();
+        let on_failure = self.on_failure.clone();
         Some(Box::pin(async move {
             let request = request.map(Body::for_filter);
             match loaded.filter.clone().answer(request_target, request, onward).await {

@@ -33,7 +33,8 @@ const MAX_SESSIONS: usize = 256;
 
 /// Reads a client's hello, and returns it with all bytes that were read.
 pub async fn read_hello(stream: &mut TrackedStream) -> Result<(Accepted, Vec<u8>), BoxError> {
-    let (mut acceptor, mut bytes) = (Acceptor::default(), Vec::with_capacity(USUAL_HELLO));
+    let mut acceptor = Acceptor::default();
+    let mut bytes = Vec::with_capacity(USUAL_HELLO);
     let mut passed = 0;
     while bytes.len() < MAX_HELLO && stream.read_buf(&mut bytes).await? > 0 {
         while passed < bytes.len() {

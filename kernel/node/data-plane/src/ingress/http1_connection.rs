@@ -53,7 +53,8 @@ impl IdleConnections {
 
     pub fn keep(&self, connection: Box<Connection>) {
         if connection.is_reusable && connection.input.is_empty() {
-            let (now, mut idle) = (Instant::now(), self.0.lock());
+            let now = Instant::now();
+            let mut idle = self.0.lock();
             if idle.len() < MAX_IDLE_CONNECTIONS {
                 idle.push((connection, now));
             }

@@ -74,7 +74,8 @@ impl Listener {
     }
 
     async fn serve(self: Arc<Self>, stream: io::Result<net::TcpStream>, mut client: ClientInfo) {
-        let (closing, aborted) = (client.closing.clone(), client.slot.holder.aborted.clone());
+        let closing = client.closing.clone();
+        let aborted = client.slot.holder.aborted.clone();
         let opened = tokio::select! {
             () = closing.cancelled() => return,
             () = aborted.cancelled() => return,
@@ -116,7 +117,8 @@ impl Listener {
             return self.open_tls(tls, stream, client).await;
         }
 
-        let (stream, authorities): (Connection, _) = (Box::new(stream), Version::default());
+        let stream: Connection = Box::new(stream);
+        let authorities = Version::default();
         Ok(if is_http {
             Opened::Http(HttpConnection {
                 stream,
@@ -150,8 +152,12 @@ impl Listener {
         let host = routing.table.host(&self.socket.listener, name);
         let mode = host.and_then(|host| host.tls.as_ref()).unwrap_or(&DEFAULT_TLS);
         let (TlsMode::Https(termination) | TlsMode::Terminate(termination)) = mode else {
-            let (stream, pool, hello) = (Box::new(stream), self.pool(&routing, client)?, Some(bytes));
-            return Ok(Opened::Stream(StreamConnection { stream, pool, hello }));
+            let pool = self.pool(&routing, client)?;
+            return Ok(Opened::Stream(StreamConnection {
+                stream: Box::new(stream),
+                pool,
+                hello: Some(bytes),
+            }));
         };
 
         client.https = matches!(mode, TlsMode::Https(_));
@@ -191,7 +197,8 @@ fn text_of(address: IpAddr) -> HeaderValue {
 impl ClientInfo {
     /// Admits a new connection, which may evict another.
     pub fn new(proxy: &Proxy, address: IpAddr, socket: Arc<ListenerSocket>, closing: CancellationToken) -> Self {
-        let (address, holder) = (address.to_canonical(), Holder::new(address, &proxy.stopping));
+        let holder = Holder::new(address, &proxy.stopping);
+        let address = address.to_canonical();
         ClientInfo {
             address,
             address_text: text_of(address),

@@ -103,10 +103,8 @@ impl IngressMetrics {
 
     pub fn add_to(&self, exposition: &mut Exposition) {
         counters::add(exposition, &SERIES, &self.counts);
-        let (name, help) = (
-            "sampan_ingress_requests_in_flight",
-            "Requests that have no response yet.",
-        );
+        let name = "sampan_ingress_requests_in_flight";
+        let help = "Requests that have no response yet.";
         let value = Value::Gauge(self.in_flight.load(Ordering::Relaxed));
         exposition.add(name, help, Labels::default(), value);
     }

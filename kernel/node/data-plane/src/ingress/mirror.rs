@@ -40,7 +40,9 @@ impl Proxy {
         };
         let body = self.tee(request.body_mut());
         let copy = with_body(request, body);
-        let (proxy, routing, pool) = (self.clone(), routing.clone(), mirror.pool.clone());
+        let proxy = self.clone();
+        let routing = routing.clone();
+        let pool = mirror.pool.clone();
         tokio::spawn(tokio::time::timeout(self.timeouts.answer, async move {
             let how = Forwarding {
                 is_login: false,
@@ -70,7 +72,9 @@ impl Proxy {
             return Body::empty();
         }
         let (sender, frames) = mpsc::unbounded_channel();
-        let (proxy, mut sender, left) = (self.clone(), Some(sender), original.size_hint().exact());
+        let proxy = self.clone();
+        let mut sender = Some(sender);
+        let left = original.size_hint().exact();
         *original = observed(std::mem::replace(original, Body::empty()), move |mut body, cx| {
             let next = ready!(body.as_mut().poll_frame(cx));
             // A body is not polled again after its trailers, or once it says that it has ended.

@@ -120,7 +120,9 @@ impl Ingress {
     /// # Errors
     /// If the runtime cannot watch the socket, or TLS cannot be set up.
     pub fn listen(&mut self, socket: &OwnedFd, row: &ListenerSocket) -> io::Result<IngressListener> {
-        let (proxy, row, closing) = (&self.proxy, Arc::new(row.clone()), self.proxy.closing.child_token());
+        let proxy = &self.proxy;
+        let row = Arc::new(row.clone());
+        let closing = self.proxy.closing.child_token();
         let accepting = if row.protocol == ListenerProtocol::Udp {
             let listener = UdpListener {
                 proxy: proxy.clone(),

@@ -64,7 +64,8 @@ impl BackendPool {
     fn set_backends(&self, resolved: impl IntoIterator<Item = (SocketAddr, u16)>, has_forbidden: bool) {
         let before = self.backends();
         let mut known: HashMap<_, _> = before.all().map(|one| (one.address, one.clone())).collect();
-        let (mut sum, mut list) = (0, Vec::new());
+        let mut sum = 0;
+        let mut list = Vec::new();
         for (address, weight) in self.listed.iter().copied().chain(resolved) {
             let new = || Upstream::new(address, self.protocol, self.tls.clone());
             sum += u64::from(weight);
@@ -197,7 +198,8 @@ mod tests {
     #[test]
     fn backends_that_stay_keep_their_connections() {
         let before = pool(&[1, 1], None);
-        let (old, new) = (before.backends(), pool(&[1, 1, 1], Some(&before)).backends());
+        let old = before.backends();
+        let new = pool(&[1, 1, 1], Some(&before)).backends();
         assert_eq!(
             old.all()
                 .zip(new.all())

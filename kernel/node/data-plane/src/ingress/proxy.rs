@@ -72,18 +72,22 @@ impl Proxy {
 
         let mut response = match self.route(&routing, &mut head, client, named) {
             Ok((found, mut context)) => {
-                let (proxy, routing, route) = (self, &routing, found.route);
-                let routed = Routed { proxy, routing, route };
+                let routing = &routing;
+                let route = found.route;
+                let routed = Routed {
+                    proxy: self,
+                    routing,
+                    route,
+                };
                 if let Some(line) = &mut line {
                     line.route = Some(route.entry.name.clone());
                 }
 
                 let mut request = Request::from_parts(head, Body::passed(incoming));
-                let (failures, started) = (&self.failures, context.started);
                 let pending = Pending {
-                    failures,
+                    failures: &self.failures,
                     route,
-                    started,
+                    started: context.started,
                 };
                 let mut response = if !context.is_https && (found.https_only || routed.has_login_for_https(&context)) {
                     routed.redirect_to_https(request.uri(), &context)
@@ -213,7 +217,8 @@ impl Routed<'_> {
         if !self.route.has_protected_login() || !context.client.is_for_ingresses() {
             return false;
         }
-        let (host, store) = (context.request_target.host(), self.proxy.certificates.current());
+        let host = context.request_target.host();
+        let store = self.proxy.certificates.current();
         let secrets = nginx_defaults::certificates(&self.routing.table, host);
         // A Secret that is not read yet may name the host.
         secrets
@@ -223,10 +228,8 @@ impl Routed<'_> {
 
     /// With 308 a client keeps its method and body (RFC 9110, 15.4.9).
     fn redirect_to_https(self, uri: &Uri, context: &RequestContext) -> Response<Body> {
-        let (status, authority) = (
-            StatusCode::PERMANENT_REDIRECT,
-            context.request_target.authority.as_ref(),
-        );
+        let status = StatusCode::PERMANENT_REDIRECT;
+        let authority = context.request_target.authority.as_ref();
         let to = Redirect {
             status: status.as_u16(),
             scheme: Some("https".to_owned()),
@@ -345,7 +348,8 @@ impl Routed<'_> {
     async fn gather(self, request: &mut Request<Body>, context: &RequestContext) -> Result<(), Response<Body>> {
         let timeouts = self.route.forward().map(|forward| &forward.timeouts);
         let deadline = timeouts.and_then(|timeouts| retry::deadline(timeouts, context));
-        let (buffers, silence) = (&self.proxy.body_buffers, self.proxy.timeouts.answer);
+        let buffers = &self.proxy.body_buffers;
+        let silence = self.proxy.timeouts.answer;
         let gathered = retry::until(deadline, buffers.gather(request, context.address, silence)).await;
         gathered
             .unwrap_or(Err(GatherError::Silent))
@@ -353,7 +357,8 @@ impl Routed<'_> {
 
         // The client is silent while a backend reads a large body, and its connection must not count as idle.
         if request.body().size_hint().exact().is_none() {
-            let (activity, body) = (context.client.activity.clone(), request.body_mut());
+            let activity = context.client.activity.clone();
+            let body = request.body_mut();
             *body = observed(std::mem::replace(body, Body::empty()), move |body, cx| {
                 activity.moved();
                 body.poll_frame(cx)

@@ -40,7 +40,8 @@ pub async fn read_client(stream: &mut TcpStream) -> Client {
         return Err("a sender in --ingress-proxy-protocol has sent no header of the PROXY protocol".into());
     }
 
-    let (mut line, mut buffer) = (start.to_vec(), [0; MAX_LINE]);
+    let mut line = start.to_vec();
+    let mut buffer = [0; MAX_LINE];
     while !line.ends_with(b"\n") {
         let room = &mut buffer[line.len()..];
         let arrived = if room.is_empty() { 0 } else { stream.peek(room).await? };

@@ -155,7 +155,8 @@ struct KeptBody {
 
 impl KeptBody {
     async fn read(body: &mut Body) -> Result<Self, BoxError> {
-        let (mut data, mut trailers) = (Vec::new(), None);
+        let mut data = Vec::new();
+        let mut trailers = None;
         while let Some(frame) = body.frame().await {
             match frame?.into_data() {
                 Ok(piece) => data.extend_from_slice(&piece),

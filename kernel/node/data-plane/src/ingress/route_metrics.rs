@@ -30,7 +30,8 @@ pub struct RouteMetrics {
 impl RouteMetrics {
     /// Counts a response. `is_own`: the proxy has made it, and not because of a limit.
     pub fn observe(&self, status: StatusCode, is_own: bool, took: Duration) {
-        let (class, seconds) = (usize::from(status.as_u16() / 100), took.as_secs_f64());
+        let class = usize::from(status.as_u16() / 100);
+        let seconds = took.as_secs_f64();
         self.by_class[class.clamp(1, CLASSES.len()) - 1].fetch_add(1, Relaxed);
         self.buckets[SECONDS.partition_point(|bound| *bound < seconds)].fetch_add(1, Relaxed);
         self.microseconds.fetch_add(took.as_micros() as u64, Relaxed);

@@ -30,7 +30,8 @@ impl Pending<'_> {
         } = self;
         std::mem::forget(self);
 
-        let (status, own) = (response.status(), response.extensions().get::<OwnResponse>());
+        let status = response.status();
+        let own = response.extensions().get::<OwnResponse>();
         let may_be_error = own.is_some() && response.extensions().get::<Throttled>().is_none();
         route.metrics.observe(status, may_be_error, started.elapsed());
 

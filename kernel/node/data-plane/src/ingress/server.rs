@@ -63,7 +63,8 @@ impl HttpConnection {
         let limits = proxy.limits;
         let (result, unread) = if self.is_h2 {
             let service = service_fn(|request| {
-                let (proxy, client) = (proxy.clone(), client.clone());
+                let proxy = proxy.clone();
+                let client = client.clone();
                 async move {
                     let slot = proxy.streams.take(client.slot.holder.for_request(), &proxy.metrics);
                     let response = proxy.answer(request, &client).await;

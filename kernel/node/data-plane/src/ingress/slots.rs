@@ -82,7 +82,8 @@ impl Slots {
     }
 
     pub fn take(self: &Arc<Self>, holder: Holder, metrics: &IngressMetrics) -> Slot {
-        let (slots, key) = (self.clone(), rand::random());
+        let slots = self.clone();
+        let key = rand::random();
         let mut taken = self.taken.lock();
         if taken.holders.len() >= self.limit
             && let Some(victim) = taken.victim()
@@ -168,7 +169,9 @@ mod tests {
 
     #[test]
     fn the_client_with_the_most_connections_loses_its_most_silent_one() {
-        let (slots, metrics, stopping) = (Slots::new(4), IngressMetrics::default(), CancellationToken::new());
+        let slots = Slots::new(4);
+        let metrics = IngressMetrics::default();
+        let stopping = CancellationToken::new();
         let take = |address: &str| {
             // Progress is recorded in milliseconds.
             std::thread::sleep(std::time::Duration::from_millis(2));
@@ -187,7 +190,8 @@ mod tests {
 
     #[test]
     fn a_slot_counts_for_the_client_that_it_was_moved_to() {
-        let (slots, client) = (Slots::new(4), IpAddr::from([192, 0, 2, 2]));
+        let slots = Slots::new(4);
+        let client = IpAddr::from([192, 0, 2, 2]);
         let holder = Holder::new([192, 0, 2, 1].into(), &CancellationToken::new());
         let mut slot = slots.take(holder, &IngressMetrics::default());
         slot.move_to(client);
@@ -198,13 +202,12 @@ mod tests {
 
     #[test]
     fn old_requests_beyond_a_share_make_room_for_another_client() {
-        let (slots, metrics, stopping) = (
-            Slots::new(usize::MAX),
-            IngressMetrics::default(),
-            CancellationToken::new(),
-        );
+        let slots = Slots::new(usize::MAX);
+        let metrics = IngressMetrics::default();
+        let stopping = CancellationToken::new();
         let take = |last: u8| slots.take(Holder::new([192, 0, 2, last].into(), &stopping), &metrics);
-        let (earlier, slow) = (Instant::now() - std::time::Duration::from_millis(1), [1; 5].map(take));
+        let earlier = Instant::now() - std::time::Duration::from_millis(1);
+        let slow = [1; 5].map(take);
         let evicted = |before| {
             slots.share(4, before, &metrics);
             slow.iter().filter(|slot| slot.holder.aborted.is_cancelled()).count()

@@ -52,7 +52,8 @@ pub struct Proxy {
 
 impl Proxy {
     pub fn new(config: IngressConfig) -> Self {
-        let (tasks, tunnels) = (TaskTracker::new(), TaskTracker::new());
+        let tasks = TaskTracker::new();
+        let tunnels = TaskTracker::new();
         // A closed tracker still takes tasks, and can be waited for whenever it has none.
         tasks.close();
         tunnels.close();

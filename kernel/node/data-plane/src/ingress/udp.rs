@@ -54,7 +54,8 @@ struct Session {
 impl UdpListener {
     /// Reads datagrams for as long as the future is polled. The sessions still pass replies on after that.
     pub async fn run(self) {
-        let (this, budget) = (Arc::new(self), Arc::new(Semaphore::new(MAX_QUEUED_BYTES)));
+        let this = Arc::new(self);
+        let budget = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
         let mut sessions = HashMap::<SocketAddr, mpsc::Sender<Datagram>>::new();
         let mut buffer = vec![0; MAX_DATAGRAM];
         loop {
@@ -76,7 +77,8 @@ impl UdpListener {
     }
 
     fn open(self: &Arc<Self>, client: SocketAddr) -> Option<mpsc::Sender<Datagram>> {
-        let (proxy, routing) = (&self.proxy, self.proxy.routing.read().clone());
+        let proxy = &self.proxy;
+        let routing = self.proxy.routing.read().clone();
         let Some(pool) = routing.stream_pool(&self.row, "", client.ip()) else {
             proxy.metrics.count(IngressCounter::NoRoute);
             return None;
@@ -116,7 +118,8 @@ impl Session {
         };
         let socket = UdpSocket::bind((any, 0)).await?;
         socket.connect(backend).await?;
-        let (mut reply, mut checks) = (Vec::with_capacity(MAX_DATAGRAM), tokio::time::interval(CHECK_INTERVAL));
+        let mut reply = Vec::with_capacity(MAX_DATAGRAM);
+        let mut checks = tokio::time::interval(CHECK_INTERVAL);
         checks.reset();
         loop {
             reply.clear();

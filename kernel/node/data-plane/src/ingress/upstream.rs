@@ -108,7 +108,8 @@ impl Upstream {
             // HTTP/2 has no upgrades. A server that offers gRPC and WebSockets on one port speaks both versions.
             Connections::Http2(_) if headers::has_token(request.headers(), header::UPGRADE, b"websocket") => {
                 let stream = connect(&["http/1.1"]).await.map_err(UpstreamError::Unsent)?;
-                let (connection, idle) = (http1_connection::Connection::new(stream, version), Arc::default());
+                let connection = http1_connection::Connection::new(stream, version);
+                let idle = Arc::default();
                 Box::pin(connection.send(request, lines, self.address, &idle)).await
             }
             Connections::Http2(open) => {

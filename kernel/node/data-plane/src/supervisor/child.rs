@@ -53,7 +53,8 @@ impl Child {
     /// # Safety
     /// The process must have one thread.
     pub unsafe fn fork() -> io::Result<Forked> {
-        let ((ours, theirs), (log, errors)) = (UnixStream::pair()?, io::pipe()?);
+        let (ours, theirs) = UnixStream::pair()?;
+        let (log, errors) = io::pipe()?;
         rustix::fs::fcntl_setfl(&log, OFlags::NONBLOCK)?;
         let connection = Connection::new(ours, FrameReader::without_changes())?;
         // SAFETY: the caller guarantees it.

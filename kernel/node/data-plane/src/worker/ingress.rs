@@ -30,7 +30,8 @@ fn changes_of<T: Table>(
 
 impl IngressService {
     pub fn new(settings: &Settings, reporter: &Reporter, resolver: Resolver) -> Self {
-        let (for_filters, for_wakes) = (reporter.clone(), reporter.clone());
+        let for_filters = reporter.clone();
+        let for_wakes = reporter.clone();
         let filters = LoadedFilters::new(move |slot, why| for_filters.event(Event::FilterFailed { slot, why }));
         let held = HeldServices::new(move |namespace, autoscaler| {
             for_wakes.event(Event::Wake { namespace, autoscaler });
@@ -104,7 +105,8 @@ impl IngressService {
 
     fn set_credential(&mut self, source: CredentialSource, row: Option<Option<Credential>>) {
         use CredentialSource::{Authority, Certificate, Users};
-        let (ingress, is_read) = (&mut self.ingress, row.is_some());
+        let ingress = &mut self.ingress;
+        let is_read = row.is_some();
         match (source, row.flatten()) {
             (Certificate(secret), Some(Credential::Certificate(pem))) => {
                 ingress.set_certificate(secret, Some(&pem.into()))

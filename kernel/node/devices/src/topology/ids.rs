@@ -10,7 +10,8 @@ pub fn parse(text: &str) -> Option<Ids> {
     let mut ids = Ids::new();
     for part in text.trim().split_terminator(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u32, u32) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+        let first: u32 = first.trim().parse().ok()?;
+        let last: u32 = last.trim().parse().ok()?;
         ids.extend((first <= last && last <= MAX).then_some(first..=last)?);
     }
     Some(ids)

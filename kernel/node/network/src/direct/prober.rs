@@ -96,7 +96,8 @@ struct Probing {
 
 impl Probing {
     fn run(mut self, changes: &Receiver<Vec<Path>>) {
-        let (mut due, mut last) = (Instant::now(), Ipv4Addr::UNSPECIFIED);
+        let mut due = Instant::now();
+        let mut last = Ipv4Addr::UNSPECIFIED;
         loop {
             match changes.try_recv() {
                 Ok(paths) => self.set_paths(paths),
@@ -222,7 +223,8 @@ impl Peer {
 /// Sends a probe by the interface that the path's route would use. Linux may prefer another that is in the same subnet.
 fn send_probe(raw: &OwnedFd, source: Ipv4Addr, path: &Path, number: [u8; 8]) -> io::Result<()> {
     SockRef::from(raw).bind_device(Some(path.link.interface.as_bytes()))?;
-    let (packet, next_hop) = (probe_packet(source, path, number), SocketAddrV4::new(path.next_hop, 0));
+    let packet = probe_packet(source, path, number);
+    let next_hop = SocketAddrV4::new(path.next_hop, 0);
     sendto(raw, &packet, SendFlags::DONTROUTE, &next_hop)?;
     Ok(())
 }
@@ -230,7 +232,9 @@ fn send_probe(raw: &OwnedFd, source: Ipv4Addr, path: &Path, number: [u8; 8]) -> 
 /// Returns an IPv4 packet that must not be fragmented. Linux adds the header's checksum, and UDP needs none.
 fn probe_packet(source: Ipv4Addr, path: &Path, number: [u8; 8]) -> Vec<u8> {
     let length = u16::try_from(path.link.mtu).unwrap_or(u16::MAX).max(68);
-    let (port, time_to_live, udp) = (PORT.to_be_bytes(), 64, 17);
+    let port = PORT.to_be_bytes();
+    let time_to_live = 64;
+    let udp = 17;
     let mut packet = [
         &[0x45, 0][..],
         &length.to_be_bytes(),

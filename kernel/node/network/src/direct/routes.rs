@@ -61,7 +61,8 @@ fn delete(node: &mut Netlink, route: RouteMessage) -> io::Result<()> {
 /// # Errors
 /// If Linux refuses.
 pub fn clear(source: Ipv4Addr) -> io::Result<()> {
-    let (mut node, own) = (Netlink::open()?, RouteAttribute::PrefSource(RouteAddress::Inet(source)));
+    let mut node = Netlink::open()?;
+    let own = RouteAttribute::PrefSource(RouteAddress::Inet(source));
     for answer in node.exchange(RouteNetlinkMessage::GetRoute(message()), NLM_F_DUMP)? {
         if let RouteNetlinkMessage::NewRoute(route) = answer
             && route.header.protocol == PROTOCOL

@@ -125,7 +125,8 @@ fn credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let decoded = BASE64_STANDARD.decode(encoded.trim()).ok()?;
     let mut parts = decoded.splitn(2, |byte| *byte == b':');
-    let (name, password) = (std::str::from_utf8(parts.next()?).ok()?, parts.next()?);
+    let name = std::str::from_utf8(parts.next()?).ok()?;
+    let password = parts.next()?;
     (scheme.eq_ignore_ascii_case("basic") && password.len() <= MAX_PASSWORD_BYTES)
         .then(|| (name.to_owned(), password.to_vec()))
 }

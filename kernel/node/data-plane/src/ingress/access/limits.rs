@@ -85,9 +85,11 @@ impl Counters {
 
     /// A request that one rate refuses counts for none.
     fn count_rates(&self, client: &Client, rates: &[Rate], now: Instant) -> Result<(), Exceeded> {
-        let (mut times, mut next) = (self.due.lock(), Vec::new());
+        let mut times = self.due.lock();
+        let mut next = Vec::new();
         for rate in rates {
-            let (key, period) = ((client.clone(), *rate), Duration::from_secs(rate.seconds.into()));
+            let key = (client.clone(), *rate);
+            let period = Duration::from_secs(rate.seconds.into());
             let interval = period.checked_div(rate.requests).ok_or(Exceeded::Requests(period))?;
             let due = times.get(&key).map_or(now, |due| now.max(*due));
             let wait = (due - now).saturating_sub(interval.saturating_mul(rate.burst));
@@ -157,7 +159,8 @@ mod tests {
             }],
             ..Limits::default()
         };
-        let (counters, start) = (Arc::new(Counters::default()), Instant::now());
+        let counters = Arc::new(Counters::default());
+        let start = Instant::now();
         let admitted = |(number, second)| {
             let now = start + Duration::from_secs(second);
             (0..50)

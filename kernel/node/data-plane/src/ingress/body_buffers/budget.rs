@@ -53,7 +53,8 @@ impl Reservation {
 
     /// Returns false if the budget has no room.
     pub fn grow(&mut self, more: usize) -> bool {
-        let (mut used, limit) = (self.budget.used.lock(), self.budget.limit);
+        let mut used = self.budget.used.lock();
+        let limit = self.budget.limit;
         let own = used.by_client.get(&self.client).copied().unwrap_or(0) + more;
         let has_room = own <= limit / SHARES && used.total + more <= limit;
         if has_room {

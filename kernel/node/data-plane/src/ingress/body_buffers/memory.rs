@@ -21,7 +21,8 @@ impl Buffer {
 
     /// Returns false if the body would be too large, or there is no memory. The buffer doubles.
     pub fn append(&mut self, piece: &[u8]) -> bool {
-        let (needed, reserved) = (self.bytes.len() + piece.len(), self.memory.amount());
+        let needed = self.bytes.len() + piece.len();
+        let reserved = self.memory.amount();
         if needed > reserved {
             let size = (2 * reserved).min(self.max).max(needed);
             if needed > self.max || !self.memory.grow(size - reserved) {

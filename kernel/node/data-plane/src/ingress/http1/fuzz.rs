@@ -34,7 +34,8 @@ pub fn http1_response(input: &[u8]) -> bool {
 
 /// Reads a response from a backend that sends `size` bytes at a time, and then closes the connection.
 fn receive(input: &[u8], size: usize, method: &Method) -> Option<Received> {
-    let (mut reads, mut buffer) = (input.chunks(size), BytesMut::new());
+    let mut reads = input.chunks(size);
+    let mut buffer = BytesMut::new();
     let mut head = loop {
         buffer.extend_from_slice(reads.next()?);
         if let Some(head) = take_head(&mut buffer, method).ok()? {
@@ -46,7 +47,8 @@ fn receive(input: &[u8], size: usize, method: &Method) -> Option<Received> {
     let lengths = headers.get_all(header::CONTENT_LENGTH).iter().count();
     assert!(lengths == 0 || !headers.contains_key(header::TRANSFER_ENCODING));
 
-    let (mut body, mut trailers) = (Vec::<u8>::new(), None);
+    let mut body = Vec::<u8>::new();
+    let mut trailers = None;
     while head.decoder.length() != Some(0) {
         if let Some(frame) = head.decoder.take_frame(&mut buffer).ok()? {
             match frame.into_data() {

@@ -53,7 +53,8 @@ impl Upgraded {
 
 /// Lets an upload go on whether or not its response is read, and for a while after the guard was dropped.
 fn finish_in_task(upload: impl Future + Send + 'static) -> DropGuard {
-    let (ended, upload) = (CancellationToken::new(), async { drop(upload.await) });
+    let ended = CancellationToken::new();
+    let upload = async { drop(upload.await) };
     let guard = ended.clone().drop_guard();
     tokio::spawn(async move {
         let mut upload = pin!(upload);
@@ -118,11 +119,10 @@ impl Connection {
             *response.body_mut() = Body::whole(self.input.split_to(length as usize).freeze());
             idle.keep(self);
         } else {
-            let (connection, idle) = (Some(self), idle.clone());
             *response.body_mut() = Body::received(ResponseBody {
-                connection,
+                connection: Some(self),
                 decoder,
-                idle,
+                idle: idle.clone(),
             });
         }
 

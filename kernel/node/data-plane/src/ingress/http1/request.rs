@@ -80,7 +80,8 @@ pub async fn settle_chunks(request: &mut Request<Body>) -> bool {
 
 /// Writes the head of a request with these further `lines`, and returns the length of its body. None: it is sent in chunks.
 pub fn write_head(request: &Request<Body>, lines: &[u8], backend: SocketAddr, output: &mut Vec<u8>) -> Option<u64> {
-    let (method, headers) = (request.method(), request.headers());
+    let method = request.method();
+    let headers = request.headers();
     append(
         output,
         [method.as_str().as_bytes(), b" ", request.uri().path().as_bytes()],

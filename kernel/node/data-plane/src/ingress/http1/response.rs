@@ -88,7 +88,8 @@ fn framing(headers: &mut HeaderMap) -> Result<(Decoder, bool)> {
         let has_length = headers.remove(header::CONTENT_LENGTH).is_some();
         return Ok((Decoder::ChunkSize, is_single && !has_length));
     }
-    let (mut length, mut is_repeated) = (None, false);
+    let mut length = None;
+    let mut is_repeated = false;
     for text in items(headers, header::CONTENT_LENGTH, b',') {
         let digits = str::from_utf8(text).ok().filter(|text| !text.starts_with('+'));
         let number = digits.and_then(|digits| digits.parse::<u64>().ok());

@@ -116,7 +116,8 @@ impl CompiledRoute {
 
     /// Returns whether a request that this route passes on would also pass the other, apart from a redirect to HTTPS.
     pub(super) fn is_as_restricted_as(&self, other: &CompiledRoute) -> bool {
-        let (ours, theirs) = (&self.entry, &other.entry);
+        let ours = &self.entry;
+        let theirs = &other.entry;
         let denies = |route: &Route| matches!(&route.action, Action::Respond(fixed) if fixed.status >= 400);
         // A route that answers 404 protects nothing.
         let is_absent = matches!(&theirs.action, Action::Respond(fixed) if fixed.status == 404);

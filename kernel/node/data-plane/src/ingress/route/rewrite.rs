@@ -23,7 +23,8 @@ pub fn uri(route: &CompiledRoute, rewrite: &PathRewrite, uri: &Uri) -> Option<Ur
 
 /// Returns the location of a redirect. None: the request names no host, or the URL would be invalid.
 pub fn location(route: &CompiledRoute, to: &Redirect, uri: &Uri, context: &RequestContext) -> Option<HeaderValue> {
-    let (authority, socket) = (context.request_target.authority.as_ref(), &context.client.socket);
+    let authority = context.request_target.authority.as_ref();
+    let socket = &context.client.socket;
     let host = to.host.as_deref().or(authority.map(|authority| authority.host()))?;
     let scheme = to
         .scheme
@@ -67,7 +68,8 @@ fn path_and_query(matcher: &Matcher, rewrite: Option<&PathRewrite>, uri: &Uri) -
 
 /// Replaces `$1` to `$9`. The crate `regex` would read `$1x` as the name of a group.
 fn expand(template: &str, matcher: &Matcher, path: &str) -> Option<String> {
-    let (captures, mut pieces) = (matcher.captures(path), template.split('$'));
+    let captures = matcher.captures(path);
+    let mut pieces = template.split('$');
     let mut text = pieces.next()?.to_owned();
     for piece in pieces {
         let Some(digit @ b'1'..=b'9') = piece.bytes().next() else {

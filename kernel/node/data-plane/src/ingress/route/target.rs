@@ -32,7 +32,8 @@ impl From<InvalidRoute> for Outcome {
 pub fn of_route(route: &Route) -> Result<Vec<(u64, CompiledTarget)>, InvalidRoute> {
     let outcome = match &route.action {
         Action::Forward(forward) => {
-            let (mut sum, mut targets) = (0, Vec::with_capacity(forward.targets.len()));
+            let mut sum = 0;
+            let mut targets = Vec::with_capacity(forward.targets.len());
             for target in forward.targets.iter().filter(|target| target.weight > 0) {
                 sum += u64::from(target.weight);
                 targets.push((sum, CompiledTarget::new(route, forward, target)?));

@@ -43,7 +43,8 @@ pub fn find<'a>(paths: &'a PathIndex, path: &str, head: &Parts) -> Option<&'a Ar
 
 /// Returns whether a route that matches a path must not serve it, if the other one matches too.
 fn bypasses(route: &CompiledRoute, other: &CompiledRoute, path: &str, head: &Parts) -> bool {
-    let (own, theirs) = (&route.entry, &other.entry);
+    let own = &route.entry;
+    let theirs = &other.entry;
     let denies = matches!(&own.action, Action::Respond(fixed) if fixed.status >= 400);
     (is_pattern(route) || is_pattern(other))
         && !denies

@@ -66,7 +66,8 @@ impl PathIndex {
             lower.to_mut().make_ascii_lowercase();
         }
 
-        let (mut rest, mut text) = (&self.routes[..], &lower[..]);
+        let mut rest = &self.routes[..];
+        let mut text = &lower[..];
         let mut best: Option<&Arc<CompiledRoute>> = None;
         loop {
             rest = &rest[..rest.partition_point(|route| route.matcher.start() <= text)];
