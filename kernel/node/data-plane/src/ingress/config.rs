@@ -1,6 +1,6 @@
 //! The settings, timeouts and limits with which the ingress starts.
 use super::filter_interface::{Filters, NoFilters};
-use crate::{dns::Resolver, held::HeldServices};
+use crate::{dns::Resolver, held::HeldServices, tables::ProxySettings};
 use ipnet::IpNet;
 use rustix::process::{Resource, getrlimit};
 use sampan_node_plugins::ingress::may_be_backend;
@@ -94,10 +94,8 @@ pub struct IngressConfig {
     pub may_be_backend: fn(IpAddr) -> bool,
     /// The ranges of pods and Services. A backend elsewhere may lead back to the proxy.
     pub cluster_ranges: Vec<IpNet>,
-    /// Proxies in front of the ingress, which may name the client of a request.
-    pub trusted_proxies: Vec<IpNet>,
-    /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
-    pub proxy_protocol_senders: Vec<IpNet>,
+    /// The node's flags for the proxy.
+    pub settings: ProxySettings,
 }
 
 impl Default for IngressConfig {
@@ -111,8 +109,7 @@ impl Default for IngressConfig {
             resolver: Arc::new(|_| Box::pin(async { None })),
             may_be_backend,
             cluster_ranges: Vec::new(),
-            trusted_proxies: Vec::new(),
-            proxy_protocol_senders: Vec::new(),
+            settings: ProxySettings::default(),
         }
     }
 }

@@ -100,7 +100,7 @@ impl Listener {
         let mut stream = TcpStream::from_std(stream?)?;
         stream.set_nodelay(true)?;
 
-        let senders = &self.proxy.proxy_protocol_senders;
+        let senders = &self.proxy.settings.proxy_protocol_senders;
         if self.socket.listener.is_empty()
             && senders.iter().any(|range| range.contains(&client.address))
             && let Some(address) = proxy_protocol::read_client(&mut stream).await?

@@ -66,7 +66,7 @@ impl Proxy {
         let _begun = self.metrics.begun();
         let routing = self.routing.read().clone();
         let (mut head, incoming) = request.into_parts();
-        let named = headers::named_client(&head.headers, client.address, &self.trusted_proxies);
+        let named = headers::named_client(&head.headers, client.address, &self.settings.trusted_proxies);
         let mut line = self.access_log.begin(&head, named.unwrap_or(client.address));
         let is_grpc = headers::is_grpc(&head);
 

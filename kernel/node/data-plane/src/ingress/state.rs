@@ -4,7 +4,7 @@ use super::{
     body_buffers::BodyBuffers, certificates::Certificates, filter_interface::Filters, metrics::IngressMetrics,
     mirror_limit::MirrorLimit, routing::RoutingState, slots::Slots, threads::Threads,
 };
-use crate::{dns::Resolver, failures::Failures, held::HeldServices};
+use crate::{dns::Resolver, failures::Failures, held::HeldServices, tables::ProxySettings};
 use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
@@ -36,8 +36,7 @@ pub struct Proxy {
     pub cluster_ranges: Vec<IpNet>,
     /// The time of the last warning about a backend.
     pub warned: Mutex<Option<Instant>>,
-    pub trusted_proxies: Vec<IpNet>,
-    pub proxy_protocol_senders: Vec<IpNet>,
+    pub settings: ProxySettings,
     pub https_port: Option<u16>,
     /// Tasks of listeners, of HTTP's connections and of UDP's sessions.
     pub tasks: TaskTracker,
@@ -80,8 +79,7 @@ impl Proxy {
             may_be_backend: config.may_be_backend,
             cluster_ranges: config.cluster_ranges,
             warned: Mutex::default(),
-            trusted_proxies: config.trusted_proxies,
-            proxy_protocol_senders: config.proxy_protocol_senders,
+            settings: config.settings,
             https_port: config.https_port,
             tasks,
             tunnels,

@@ -41,8 +41,7 @@ impl IngressService {
             held: Some(held.clone()),
             resolver,
             cluster_ranges: [&settings.own_ranges[..], &settings.cluster_ranges].concat(),
-            trusted_proxies: settings.proxy.trusted_proxies.clone(),
-            proxy_protocol_senders: settings.proxy.proxy_protocol_senders.clone(),
+            settings: settings.proxy.clone(),
             https_port: settings.https_port,
             ..IngressConfig::default()
         });

@@ -30,7 +30,7 @@ fn guarded(backend: &Backend, edit: impl FnOnce(&mut Route)) -> TestIngress {
     );
     edit(&mut route);
     let mut config = config();
-    config.trusted_proxies = vec!["127.0.0.1/32".parse().unwrap()];
+    config.settings.trusted_proxies = vec!["127.0.0.1/32".parse().unwrap()];
     start(
         config,
         Table::of([Entry::Pool(pool_at("web", backend.address)), Entry::Route(route)]),

@@ -58,7 +58,7 @@ async fn the_time_for_a_head_begins_with_its_first_byte() {
 
 fn behind(senders: &str, web: &Backend) -> TestIngress {
     let mut own = config();
-    own.proxy_protocol_senders = vec![senders.parse().unwrap()];
+    own.settings.proxy_protocol_senders = vec![senders.parse().unwrap()];
     let table = TableBuilder::default().pool("web", &[(web.address, 1)]);
     start(
         own,

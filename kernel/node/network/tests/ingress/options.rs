@@ -26,7 +26,7 @@ async fn http_is_redirected_unless_a_trusted_proxy_had_https() {
     let backend = Backend::named("web").await;
     let trusting = |range: &str| {
         let mut config = config();
-        config.trusted_proxies = vec![range.parse().unwrap()];
+        config.settings.trusted_proxies = vec![range.parse().unwrap()];
         start(config, table(&backend, |route| route.access.https_only = true))
     };
     let proxied = "host: shop.example\r\nx-forwarded-proto: https\r\nx-forwarded-for: 192.0.2.7\r\nx_real_ip: 1";
