@@ -1,6 +1,6 @@
 //! Completes a new pod before its review, so that the chain sees the fields that it has in Kubernetes.
 use super::request::{Operation, Request};
-use sampan_api::plugin::{Mode, World};
+use sampan_api::plugin::World;
 use sampan_kinds::{Document, eviction_configuration, pod::explicit};
 use sampan_plugin_host::modes::SlotPlugin;
 use sampan_state::{Snapshot, features};
@@ -22,7 +22,7 @@ pub fn eviction_seconds_of_plugin(state: &Snapshot) -> Option<u64> {
     }
 
     let plugins = SlotPlugin::all(state, World::Controller, "node-lifecycle");
-    let active = plugins.iter().find(|plugin| plugin.spec.mode == Mode::Active)?;
+    let active = SlotPlugin::active(&plugins)?;
     let seconds = active.spec.config["evictionSeconds"].as_u64()?;
     Some(seconds.min(i64::MAX.cast_unsigned()))
 }

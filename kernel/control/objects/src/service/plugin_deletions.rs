@@ -20,7 +20,7 @@ pub fn keep_policies(writes: &mut Vec<Write>, state: &Snapshot) -> Result<Option
     }
 
     let slot = SlotPlugin::all(state, World::Network, NETWORK_POLICY);
-    let has_active = slot.iter().any(|plugin| plugin.spec.mode == Mode::Active);
+    let has_active = SlotPlugin::active(&slot).is_some();
     let deciding_mode = if has_active { Mode::Active } else { Mode::LastGood };
     let mut deciding = None;
     let mut deletes_copy = false;

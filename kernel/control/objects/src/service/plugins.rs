@@ -62,8 +62,8 @@ pub fn check_planned(key: &Key, next: &Object, state: &Snapshot) -> Result<(), A
         return Ok(());
     }
     let slot = SlotPlugin::all(state, spec.world, &spec.slot);
-    let mut others = slot.iter().filter(|other| other.key != *key);
-    let Some(active) = others.find(|other| other.spec.mode == Mode::Active) else {
+    let others = slot.iter().filter(|other| other.key != *key);
+    let Some(active) = SlotPlugin::active(others) else {
         return Ok(());
     };
     let message = format!(

@@ -6,7 +6,7 @@ use sampan_admission::eviction_seconds_of_plugin;
 use sampan_api::{
     ApiError, Operation, Write,
     network_settings::NetworkSettings,
-    plugin::{Mode, World},
+    plugin::World,
     pod_model::cidr,
     views::EvictionConfiguration,
 };
@@ -63,6 +63,5 @@ pub(super) fn writes(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
 }
 
 fn active_routes(state: &Snapshot) -> Option<SlotPlugin> {
-    let plugins = SlotPlugin::all(state, World::Network, "routes");
-    plugins.into_iter().find(|plugin| plugin.spec.mode == Mode::Active)
+    SlotPlugin::active(SlotPlugin::all(state, World::Network, "routes"))
 }

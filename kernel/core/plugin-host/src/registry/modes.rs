@@ -9,7 +9,7 @@ use sampan_api::{
 };
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{borrow::Borrow, sync::Arc};
 
 /// Annotation with the uid of the plugin that was active before this one. It becomes the last good one again when a
 /// rollback makes this one active. A plugin that was rolled back is in no such annotation.
@@ -36,6 +36,12 @@ impl SlotPlugin {
             }
         }
         all
+    }
+
+    /// Returns the active one among plugins of a slot, which may be owned or borrowed.
+    pub fn active<P: Borrow<Self>>(plugins: impl IntoIterator<Item = P>) -> Option<P> {
+        let is_active = |plugin: &Self| plugin.spec.mode == Mode::Active;
+        plugins.into_iter().find(|plugin| is_active(P::borrow(plugin)))
     }
 
     fn uid(&self) -> &str {
@@ -151,7 +157,7 @@ pub fn confirmation(key: &Key, object: &Object, now: Timestamp) -> Option<Write>
 /// goes to standby.
 pub fn activation(slot: &[SlotPlugin], this: &SlotPlugin, now: Timestamp) -> Vec<Write> {
     let others = || slot.iter().filter(|other| other.key != this.key);
-    let before = others().find(|other| other.spec.mode == Mode::Active);
+    let before = SlotPlugin::active(others());
     let fallback = before.or_else(|| others().find(|other| other.spec.mode == Mode::LastGood));
     let mut writes = Vec::from_iter(this.change(Mode::Active, fallback.map(SlotPlugin::uid)));
     writes.push(this.ready());

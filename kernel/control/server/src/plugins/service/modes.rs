@@ -45,7 +45,7 @@ fn check_usable(plugin: &SlotPlugin) -> Result<(), ApiError> {
 /// Refuses the removal of a plugin that would leave its slot without an active one.
 fn check_not_active(state: &Snapshot, key: &Key, spec: &PluginSpec) -> Result<(), ApiError> {
     let slot = SlotPlugin::all(state, spec.world, &spec.slot);
-    let what = match slot.iter().find(|plugin| plugin.spec.mode == Mode::Active) {
+    let what = match SlotPlugin::active(&slot) {
         Some(active) if active.key == *key => format!("{key} is active"),
         Some(active) if keeps_version_of(&active.object, &key.name) => {
             format!("\"{}\" goes with {key}, and is active", active.key.name)
@@ -82,7 +82,7 @@ pub fn activation(state: &Snapshot, name: &str, now: Timestamp) -> Result<Change
             message: "it tries all objects again".to_owned(),
         });
     }
-    let before = slot.iter().find(|plugin| plugin.spec.mode == Mode::Active);
+    let before = SlotPlugin::active(&slot);
     let instead = before.map_or(String::new(), |before| format!(" instead of \"{}\"", before.key.name));
     let message = format!("it is active in the slot \"{}\" now{instead}", this.spec.slot);
     Ok(Change {
@@ -167,7 +167,7 @@ impl Plugins {
         self.change(|state| {
             let (all, this) = slot_of(state, name)?;
             let slot = &all[this].spec.slot;
-            let active = all.iter().find(|plugin| plugin.spec.mode == Mode::Active);
+            let active = SlotPlugin::active(&all);
             if let Some(active) = active.filter(|active| active.key != all[this].key) {
                 let key = &all[this].key;
                 let active = &active.key.name;
