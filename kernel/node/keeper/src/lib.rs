@@ -47,14 +47,16 @@ pub fn command(binary: &Path, dir: &Path, cache: &Path) -> io::Result<Command> {
 #[allow(unsafe_code)] // Keepers close the descriptors that they inherit, and their template forks.
 pub unsafe fn main(args: &[OsString], sample: &[u8]) -> ExitCode {
     let ended = match args {
-        [role, dir, cache] if role == "run" => match server::Server::begin(dir.as_ref(), cache.into()) {
+        // SAFETY: the caller guarantees that no descriptor above 2 has an owner.
+        [role, dir, cache] if role == "run" => match unsafe { server::Server::begin(dir.as_ref(), cache.into()) } {
             Ok(server) => server.serve(),
             Err(error) => {
                 println!("{}", serde_json::json!({"error": error.to_string()}));
                 return ExitCode::FAILURE;
             }
         },
-        [role, cache, _title_room] if role == template::ROLE => template::serve(cache.as_ref(), sample),
+        // SAFETY: the caller guarantees that the process has one thread.
+        [role, cache, _title_room] if role == template::ROLE => unsafe { template::serve(cache.as_ref(), sample) },
         [role, cache] if role == template::COMPILER_ROLE => template::compile(cache.as_ref(), sample),
         _ => Err(io::Error::other("only an agent starts it")),
     };

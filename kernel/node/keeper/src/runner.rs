@@ -72,7 +72,10 @@ pub fn report_failure(socket: &OwnedFd, SetupError(why): SetupError) {
 }
 
 /// `sample` is the digest of the component with which it warms up.
-pub fn run(inherited: &Inherited, cgroup: &Cgroup, sample: Option<&str>, socket: &OwnedFd) -> ! {
+///
+/// # Safety
+/// The process must have one thread.
+pub unsafe fn run(inherited: &Inherited, cgroup: &Cgroup, sample: Option<&str>, socket: &OwnedFd) -> ! {
     let (spare, files) = prepare(inherited, cgroup, sample, socket).unwrap_or_else(|error| {
         report_failure(socket, error);
         parts::exit_now(START_ERROR_CODE)
@@ -80,7 +83,9 @@ pub fn run(inherited: &Inherited, cgroup: &Cgroup, sample: Option<&str>, socket:
     let Ok(Some((assignment, listeners))) = receive(socket.as_fd()) else {
         parts::exit_now(START_ERROR_CODE)
     };
-    match confine(inherited, cgroup, files, &assignment) {
+
+    // SAFETY: a spare has one thread until it serves; its warm-up checks that.
+    match unsafe { confine(inherited, cgroup, files, &assignment) } {
         Ok(spec) => std::process::exit(spare.serve(&spec, listeners).into()),
         Err(error) => {
             eprintln!("cannot wake the pod: {error}");
@@ -131,7 +136,10 @@ fn prepare(
 }
 
 /// Takes on the pod's limits and privileges, and returns its workload.
-fn confine(
+///
+/// # Safety
+/// The process must have one thread.
+unsafe fn confine(
     inherited: &Inherited,
     cgroup: &Cgroup,
     files: OwnFiles,
@@ -160,7 +168,7 @@ fn confine(
     }
 
     let env: Vec<CString> = pod.env.iter().flat_map(|pair| CString::new(pair.as_str())).collect();
-    // SAFETY: a spare has one thread until it serves; its warm-up checks that.
+    // SAFETY: the caller guarantees that the process has one thread.
     unsafe { parts::replace_environment(&env) }.doing(|| "cannot set the environment".to_owned())?;
 
     let file = pod.args.last().map_or("", String::as_str);

@@ -63,9 +63,12 @@ pub struct Server {
 
 impl Server {
     /// Becomes the keeper of `dir`, and announces that.
+    ///
+    /// # Safety
+    /// Nothing in the process may own a descriptor above 2.
     #[allow(unsafe_code)] // The call of `detach`.
-    pub fn begin(dir: &Path, cache: PathBuf) -> Result<Server, SetupError> {
-        // SAFETY: this is the keeper's first step, before which the binary has opened nothing.
+    pub unsafe fn begin(dir: &Path, cache: PathBuf) -> Result<Server, SetupError> {
+        // SAFETY: the caller guarantees the same.
         let (dir, spec) = unsafe { sampan_shim::pod::detach(dir) }?;
         if spec.network_on_stdin {
             let entered = move_into_link_name_space(stdin(), Some(LinkNameSpaceType::Network));

@@ -4,7 +4,7 @@
 //! A request on its stdin is an [`Order`] in JSON, with the socket on which the spare reports.
 //!
 //! Keeps the invariant N22 of `docs/internals/node.md`.
-#![allow(unsafe_code)] // The call of `clone_with`.
+#![allow(unsafe_code)] // It forks.
 use crate::runner::{self, Inherited};
 use rustix::{
     fd::{AsFd, OwnedFd},
@@ -55,7 +55,11 @@ pub fn compile(cache: &Path, sample: &[u8]) -> io::Result<()> {
         .map_err(io::Error::other)
 }
 
-pub fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
+/// Forks a spare for each order, until the keeper closes the socket.
+///
+/// # Safety
+/// The process must have one thread.
+pub unsafe fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
     parts::reset_signals();
     parts::ignore_broken_pipes();
     Title::open().set(&["sampan", crate::COMMAND, ROLE]);
@@ -80,12 +84,14 @@ pub fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
 
     while let Some((order, mut passed)) = runner::receive::<Order>(stdin())? {
         let socket = passed.pop().ok_or(io::ErrorKind::InvalidInput)?;
-        match fork(&hierarchy, order.cgroup.as_deref()) {
+        // SAFETY: the template starts no thread: it runs no component, and compiles in a child.
+        match unsafe { fork(&hierarchy, order.cgroup.as_deref()) } {
             Ok(Forked::Parent(_)) => {}
             Ok(Forked::Child) => {
                 let cgroup = order.cgroup.map(|name| Cgroup::named(&hierarchy, &name));
                 let sample = (!order.is_awaited).then_some(sample.as_str());
-                runner::run(&inherited, &cgroup.unwrap_or_default(), sample, &socket)
+                // SAFETY: a forked child has one thread.
+                unsafe { runner::run(&inherited, &cgroup.unwrap_or_default(), sample, &socket) }
             }
             Err(error) => runner::report_failure(&socket, error),
         }
@@ -93,7 +99,9 @@ pub fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-fn fork(hierarchy: &Hierarchy, name: Option<&str>) -> Result<Forked, SetupError> {
+/// # Safety
+/// The process must have one thread.
+unsafe fn fork(hierarchy: &Hierarchy, name: Option<&str>) -> Result<Forked, SetupError> {
     let unknown = "dormant pods need the GNU C library, and a kernel with CONFIG_CHECKPOINT_RESTORE";
     let thread_id = ThreadIdAddress::find().ok_or_else(|| SetupError(unknown.to_owned()))?;
 
@@ -101,7 +109,7 @@ fn fork(hierarchy: &Hierarchy, name: Option<&str>) -> Result<Forked, SetupError>
     let (cgroup, _) = created.transpose()?.unwrap_or_default();
     let target = cgroup.clone_target().doing(|| "cannot open the cgroup".to_owned())?;
 
-    // SAFETY: the template has one thread: it runs no component, and compiles in a child. The flag shares only the parent.
+    // SAFETY: the caller guarantees that the process has one thread, which has found `thread_id`. The flag shares only the parent.
     let forked = unsafe { parts::clone_with(libc::CLONE_PARENT, target.as_ref().map(AsFd::as_fd), Some(thread_id)) };
     forked.doing(|| "cannot fork".to_owned())
 }

@@ -4,6 +4,8 @@
 //! The agent uses [`protocol`], [`client`], and the functions for cgroups; the binary `sampan-shim` only
 //! calls [`pod::run`]. The process must stay single-threaded, because it forks and runs ordinary Rust in the child, so
 //! nothing here may start a thread. The shims of Wasm pods are forked from a [`template`] instead, and run the same code.
+//! Other crates reach a fork only through an `unsafe` function, whose caller guarantees the one thread. The private
+//! functions that start containers, commands and hooks rely on that.
 //!
 //! # Framing
 //! `DIR/shim.sock` is a stream socket that carries one JSON value per line, at most [`protocol::MAX_LINE`] bytes long.

@@ -113,7 +113,8 @@ pub unsafe fn run(data: &Path, start_log: fn()) -> ExitCode {
     // SAFETY: the caller guarantees that no descriptor above 2 has an owner.
     unsafe { process::detach() };
     let supervisor = rustix::process::getpid();
-    let forked = Supervisor::new(data).map(Supervisor::supervise);
+    // SAFETY: the caller guarantees that the process has one thread, and `new` starts none.
+    let forked = Supervisor::new(data).map(|supervisor| unsafe { supervisor.supervise() });
     let Ok(Some((socket, rows))) = forked else {
         return ExitCode::from(u8::from(forked.is_err()));
     };
@@ -154,11 +155,14 @@ impl Supervisor {
     }
 
     /// Returns None at the end. In a forked worker it returns the connection and the rows, and closes all else.
-    fn supervise(mut self) -> Option<(UnixStream, Rows)> {
+    ///
+    /// # Safety
+    /// The process must have one thread.
+    unsafe fn supervise(mut self) -> Option<(UnixStream, Rows)> {
         let mut phase = Phase::Loading;
         while self.is_needed(phase) {
             if self.restart.take_if(|at| *at <= Instant::now()).is_some() {
-                // SAFETY: the supervisor starts no thread.
+                // SAFETY: the caller guarantees one thread, and the supervisor starts no other.
                 match unsafe { Child::fork() } {
                     Ok(Forked::Child(socket)) => return Some((socket, self.rows)),
                     Ok(Forked::Parent(child)) => self.child = Some(*child),

@@ -1,4 +1,5 @@
 //! A command in a running container: a process with the container's namespaces, cgroup, user and privileges.
+#![allow(unsafe_code)] // The call of `clone_into`.
 use super::{
     Container, PodContext,
     plan::{ChildPlan, ContainerNamespaces, strings},
@@ -193,5 +194,7 @@ pub(super) fn fork(
 
     let processes = namespace(&container.state.pid.to_string(), "pid");
     let processes = processes.doing(|| "cannot open a pid namespace".to_owned())?;
-    Ok((clone_into(&plan, 0, &processes)?, report_in))
+    // SAFETY: the shim has one thread, and there are no flags.
+    let pid = unsafe { clone_into(&plan, 0, &processes) }?;
+    Ok((pid, report_in))
 }

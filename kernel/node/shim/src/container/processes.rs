@@ -81,7 +81,10 @@ fn become_first(dir: &Path, report: &OwnedFd) -> Result<(), SetupError> {
 
 /// Forks into an existing process namespace, new other `namespaces` (`CLONE_NEW…`), and the cgroup of the container. A
 /// process cannot change its own process namespace, only that of its children, so the shim changes it for one fork.
-pub(super) fn clone_into(plan: &ChildPlan<'_>, namespaces: i32, target: &OwnedFd) -> Result<i32, SetupError> {
+///
+/// # Safety
+/// As for [`sys::clone`]: the process must have one thread, and `namespaces` must have no flag that shares anything.
+pub(super) unsafe fn clone_into(plan: &ChildPlan<'_>, namespaces: i32, target: &OwnedFd) -> Result<i32, SetupError> {
     let own = namespace("self", "pid").doing(|| "cannot open a pid namespace".to_owned())?;
     let cgroup = plan
         .cgroup
@@ -90,7 +93,7 @@ pub(super) fn clone_into(plan: &ChildPlan<'_>, namespaces: i32, target: &OwnedFd
 
     let kind = Some(LinkNameSpaceType::ProcessID);
     move_into_link_name_space(target.as_fd(), kind).doing(|| "cannot join the container's pid namespace".to_owned())?;
-    // SAFETY: the shim has one thread, and the flags only create namespaces.
+    // SAFETY: the caller guarantees the same.
     let forked = unsafe { sys::clone(namespaces, cgroup.as_ref().map(AsFd::as_fd)) };
     if let Ok(Forked::Child) = forked {
         child::run(plan)

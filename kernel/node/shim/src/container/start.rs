@@ -1,5 +1,5 @@
 //! The parent's side of a start. As much as possible is prepared before the fork, so that the child has little to do.
-#![allow(unsafe_code)] // The call of `clone_with`.
+#![allow(unsafe_code)] // The calls of `clone_with` and `clone_into`.
 use super::{
     Container, child,
     plan::{ChildPlan, strings},
@@ -220,7 +220,8 @@ fn fork(plan: &ChildPlan<'_>, processes: &ProcessNamespace) -> Result<i32, Setup
     let namespaces = match processes {
         ProcessNamespace::Own => mounts | libc::CLONE_NEWPID,
         ProcessNamespace::Node => mounts,
-        ProcessNamespace::Shared(shared) => return processes::clone_into(plan, mounts, shared),
+        // SAFETY: the shim has one thread, and the flag only creates a namespace.
+        ProcessNamespace::Shared(shared) => return unsafe { processes::clone_into(plan, mounts, shared) },
     };
 
     let cgroup = plan
