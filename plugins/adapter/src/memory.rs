@@ -1,6 +1,6 @@
 //! The policy's memory. An access beyond its end traps.
 //!
-//! A memory cannot shrink, so the policy sees a size that is kept here: a [`Snapshot`] resets it, and the next request uses the same pages.
+//! A memory cannot shrink, so the policy sees a size that is kept here: a [`MemoryImage`] resets it, and the next request uses the same pages.
 use std::cell::Cell;
 
 const PAGE: u32 = 1 << 16;
@@ -90,17 +90,17 @@ extern "C" fn memory_grow(pages: u32) -> u32 {
 }
 
 /// The policy's memory and globals between two calls. There is at most one.
-pub struct Snapshot {
+pub struct MemoryImage {
     pages: u32,
     bytes: Vec<u8>,
 }
 
-impl Snapshot {
+impl MemoryImage {
     pub fn take() -> Self {
         save_globals();
         let pages = memory_size();
         let bytes = read(data_start(), pages * PAGE - data_start());
-        Snapshot { pages, bytes }
+        MemoryImage { pages, bytes }
     }
 
     pub fn restore(&self) {

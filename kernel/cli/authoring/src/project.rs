@@ -17,7 +17,7 @@ use templates::Language;
 pub use templates::worlds;
 
 /// The path of a file, and its text.
-type Source = (String, String);
+type ProjectFile = (String, String);
 
 const RUST_OUTPUT: &str = "target/wasm32-unknown-unknown/release/";
 
@@ -57,7 +57,7 @@ struct Place {
 
 impl Place {
     /// Writes a project into a new directory, and returns that. A failure leaves no directory.
-    fn write(&self, name: &str, files: Vec<Source>) -> Result<PathBuf> {
+    fn write(&self, name: &str, files: Vec<ProjectFile>) -> Result<PathBuf> {
         let dir = self.path.clone().unwrap_or_else(|| PathBuf::from(name));
         if let Some(parent) = dir.parent() {
             fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
@@ -153,7 +153,7 @@ fn with_names(text: &str, name: &str) -> String {
 }
 
 /// Returns all files of a project that begins with a built-in plugin.
-fn copied_files(name: &str, from: &str) -> Result<Vec<Source>> {
+fn copied_files(name: &str, from: &str) -> Result<Vec<ProjectFile>> {
     let builtin = builtin::find(from)?;
     ensure!(
         sampan_builtin::declared(name).is_none(),
@@ -187,7 +187,7 @@ fn copied_files(name: &str, from: &str) -> Result<Vec<Source>> {
 }
 
 /// Returns all files of a project that begins with the template of a world.
-fn files(name: &str, world: World, language: Language) -> Result<Vec<Source>> {
+fn files(name: &str, world: World, language: Language) -> Result<Vec<ProjectFile>> {
     let (folder, test_flags) = match (language, world) {
         (Language::Rust, World::Scheduler) => (RUST_OUTPUT, " --expect target/tmp/answers.txt"),
         (Language::Rust, _) => (RUST_OUTPUT, ""),

@@ -2,7 +2,7 @@
 use super::{
     causes::Causes,
     error::StepError,
-    review::{Review, View},
+    review::{Review, VersionedRequest},
 };
 use sampan_api::{
     rbac::{Action, ResourceAction},
@@ -36,7 +36,11 @@ pub fn environment() -> Environment {
 }
 
 /// Calls `evaluate` with the values of the variables of [`environment`].
-pub fn with_bindings<T>(review: &Review<'_>, view: &View, evaluate: impl FnOnce(Bindings<'_>) -> T) -> T {
+pub fn with_bindings<T>(
+    review: &Review<'_>,
+    versioned: &VersionedRequest,
+    evaluate: impl FnOnce(Bindings<'_>) -> T,
+) -> T {
     let (request, (resource, group)) = (review.request, review.request.resource());
     let own = AccessCheck {
         group: group.to_owned(),
@@ -48,9 +52,9 @@ pub fn with_bindings<T>(review: &Review<'_>, view: &View, evaluate: impl FnOnce(
     };
     let authorize = |check: &AccessCheck| is_allowed(request.who, check, review.state);
     let bindings = Bindings::default()
-        .json("object", &view.object)
-        .json("oldObject", &view.old)
-        .json("request", &view.request);
+        .json("object", &versioned.object)
+        .json("oldObject", &versioned.old)
+        .json("request", &versioned.request);
     evaluate(bindings.authorizer(&own, &authorize))
 }
 

@@ -116,9 +116,9 @@ async fn mutate(
 ) -> Result<bool, StepError> {
     let mut budget = Budget::default();
     for (at, mutation) in policy.body.0.iter().enumerate() {
-        let view = review.view(version).await?;
+        let versioned = review.in_version(version).await?;
         let change = computing(|| {
-            policy.with_bindings(review, &view, params, |bindings| {
+            policy.with_bindings(review, &versioned, params, |bindings| {
                 if at == 0 && !policy.conditions.hold(bindings)? {
                     return Ok(None);
                 }
@@ -131,10 +131,15 @@ async fn mutate(
 
         let next = match change? {
             None => return Ok(false),
-            Some(patch) if mutation.is_json_patch => with_patch(&view.object, &patch)?,
-            Some(part) => Some(kinds::merged(review.state, review.request.key, &view.object, part)?),
+            Some(patch) if mutation.is_json_patch => with_patch(&versioned.object, &patch)?,
+            Some(part) => Some(kinds::merged(
+                review.state,
+                review.request.key,
+                &versioned.object,
+                part,
+            )?),
         };
-        drop(view);
+        drop(versioned);
 
         if let Some(next) = next {
             review.change(&next, version.is_some()).await?;

@@ -6,7 +6,7 @@ use super::{
     kinds,
     matching::{MatchSpec, Matched, Matcher, Rule},
     request::Request,
-    review::{Review, View},
+    review::{Review, VersionedRequest},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
 use sampan_api::{ApiError, Key, LabelSelector, Object, Reason, Selection};
@@ -137,13 +137,13 @@ impl<B: Body> Policy<B> {
     pub fn with_bindings<T>(
         &self,
         review: &Review<'_>,
-        view: &View,
+        versioned: &VersionedRequest,
         params: &Value,
         evaluate: impl FnOnce(&Bindings<'_>) -> T,
     ) -> T {
         let namespace = review.namespace.as_deref().filter(|_| self.reads_namespace);
         let namespace = namespace.map(Object::to_value).unwrap_or_default();
-        expressions::with_bindings(review, view, |bindings| {
+        expressions::with_bindings(review, versioned, |bindings| {
             let bindings = bindings.json("namespaceObject", &namespace).json("params", params);
             evaluate(&bindings.expressions("variables", &self.variables))
         })

@@ -38,7 +38,7 @@ pub struct Review<'a> {
     pub namespace: Option<Arc<Object>>,
     /// The time that plugins see, in milliseconds since 1970.
     pub time_ms: u64,
-    view: OnceLock<View>,
+    versioned: OnceLock<VersionedRequest>,
     attributes_json: OnceLock<Arc<str>>,
     timer: Timer,
 }
@@ -63,7 +63,7 @@ impl Drop for Timer {
 
 /// The request in one version of its resource, as expressions and webhooks see it.
 #[derive(Clone)]
-pub struct View {
+pub struct VersionedRequest {
     /// An AdmissionRequest without the uid and the objects.
     pub request: Value,
     pub object: Value,
@@ -86,7 +86,7 @@ impl<'a> Review<'a> {
             warnings: Vec::new(),
             namespace: state.get(&Key::new("namespaces", "", &request.key.namespace)),
             time_ms: clock::now_millis(),
-            view: OnceLock::new(),
+            versioned: OnceLock::new(),
             attributes_json: OnceLock::new(),
             timer: Timer(Some(Instant::now())),
         }
@@ -100,7 +100,7 @@ impl<'a> Review<'a> {
 
     pub fn set_object(&mut self, object: Object) {
         self.object = Some(object);
-        self.view = OnceLock::new();
+        self.versioned = OnceLock::new();
         self.attributes_json = OnceLock::new();
     }
 
@@ -136,8 +136,8 @@ impl<'a> Review<'a> {
     }
 
     /// Returns the request in its own `apiVersion`, or in another one of its resource.
-    pub async fn view(&self, api_version: Option<&str>) -> Result<Cow<'_, View>, ApiError> {
-        let own = self.view.get_or_init(|| View {
+    pub async fn in_version(&self, api_version: Option<&str>) -> Result<Cow<'_, VersionedRequest>, ApiError> {
+        let own = self.versioned.get_or_init(|| VersionedRequest {
             request: json!(self.attributes()),
             object: self.object.as_ref().map(Object::to_value).unwrap_or_default(),
             old: self.request.old.map(Object::to_value).unwrap_or_default(),
@@ -146,16 +146,16 @@ impl<'a> Review<'a> {
             return Ok(Cow::Borrowed(own));
         };
 
-        let mut view = own.clone();
+        let mut versioned = own.clone();
         let (group, version) = group_and_version(api_version);
-        view.request["resource"]["group"] = group.into();
-        view.request["resource"]["version"] = version.into();
+        versioned.request["resource"]["group"] = group.into();
+        versioned.request["resource"]["version"] = version.into();
         if self.has_own_kind() {
-            view.request["kind"]["group"] = group.into();
-            view.request["kind"]["version"] = version.into();
+            versioned.request["kind"]["group"] = group.into();
+            versioned.request["kind"]["version"] = version.into();
             for (json, object) in [
-                (&mut view.object, self.object.as_ref()),
-                (&mut view.old, self.request.old),
+                (&mut versioned.object, self.object.as_ref()),
+                (&mut versioned.old, self.request.old),
             ] {
                 if let Some(object) = object {
                     *json = self
@@ -165,7 +165,7 @@ impl<'a> Review<'a> {
                 }
             }
         }
-        Ok(Cow::Owned(view))
+        Ok(Cow::Owned(versioned))
     }
 
     /// Converts a stored object of the key's resource to another `apiVersion`.
@@ -239,7 +239,7 @@ impl<'a> Review<'a> {
         }
     }
 
-    /// Takes the result of a mutation, which is in the version of its view.
+    /// Takes the result of a mutation, which is in the version that it was shown.
     ///
     /// # Errors
     /// The reason why the request cannot have this object.

@@ -195,7 +195,7 @@ pub async fn validate(policies: &[BoundPolicy<Validations>], review: &mut Review
         if let Some(Matched(version)) = bound.matches(review) {
             matched.push((
                 bound,
-                review.view(version.as_deref()).await?,
+                review.in_version(version.as_deref()).await?,
                 bound.params(review).await?,
             ));
         }
@@ -206,9 +206,9 @@ pub async fn validate(policies: &[BoundPolicy<Validations>], review: &mut Review
 
     let mut violations = Vec::new();
     computing(|| {
-        for (bound, view, params) in matched {
+        for (bound, versioned, params) in matched {
             for params in &params {
-                let found = bound.policy.with_bindings(review, &view, params, |bindings| {
+                let found = bound.policy.with_bindings(review, &versioned, params, |bindings| {
                     bound.policy.violations(review, bindings)
                 });
                 violations.extend(found.into_iter().map(|violation| (bound, violation)));

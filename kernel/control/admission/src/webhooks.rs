@@ -4,7 +4,7 @@ use super::{
     error::StepError,
     expressions::{self, Conditions, NamedSource},
     matching::{MatchSpec, Matched, Matcher},
-    review::{Review, View},
+    review::{Review, VersionedRequest},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{ApiError, Object, Reason, is_name, json::FieldValue};
@@ -219,19 +219,20 @@ async fn call(
     client: &WebhookClient,
     webhook: &Webhook,
     review: &Review<'_>,
-    view: &View,
+    versioned: &VersionedRequest,
     may_patch: bool,
 ) -> Result<Option<Value>, StepError> {
-    let hold = || expressions::with_bindings(review, view, |bindings| webhook.conditions.hold(&bindings));
+    let hold = || expressions::with_bindings(review, versioned, |bindings| webhook.conditions.hold(&bindings));
     if !webhook.conditions.programs().is_empty() && !computing(hold)? {
         return Ok(None);
     }
 
     let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
-    let mut body = json!({"apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": view.request});
+    let mut body =
+        json!({"apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": versioned.request});
     body["request"]["uid"] = uid.as_str().into();
-    body["request"]["object"] = view.object.clone();
-    body["request"]["oldObject"] = view.old.clone();
+    body["request"]["object"] = versioned.object.clone();
+    body["request"]["oldObject"] = versioned.old.clone();
     if webhook.sees_dry_runs {
         body["request"]["dryRun"] = true.into();
         body["request"]["options"]["dryRun"] = json!(["All"]);
@@ -250,7 +251,7 @@ async fn call(
     let labels = [
         webhook.name.as_str(),
         if may_patch { "admit" } else { "validating" },
-        view.request["operation"].as_str().unwrap_or_default(),
+        versioned.request["operation"].as_str().unwrap_or_default(),
         if is_allowed { "false" } else { "true" },
     ];
     CALL_TIME.time(labels, started.elapsed());
@@ -262,8 +263,8 @@ pub async fn mutate(client: &WebhookClient, webhook: &Webhook, review: &mut Revi
     let Some(Matched(version)) = webhook.matcher.matches(review) else {
         return Ok(false);
     };
-    let view = review.view(version.as_deref()).await?;
-    let response = match call(client, webhook, review, &view, true).await {
+    let versioned = review.in_version(version.as_deref()).await?;
+    let response = match call(client, webhook, review, &versioned, true).await {
         Ok(Some(response)) => response,
         Ok(None) => return Ok(false),
         Err(why) => return webhook.failed(review, &why).map(|()| false),
@@ -271,9 +272,9 @@ pub async fn mutate(client: &WebhookClient, webhook: &Webhook, review: &mut Revi
 
     let patched = patch_in(&response).map(|patch| {
         let patch = STANDARD.decode(patch).map_err(StepError::invalid)?;
-        patched(&view.object, &patch)
+        patched(&versioned.object, &patch)
     });
-    drop(view);
+    drop(versioned);
     webhook.handle_response(&response, review)?;
 
     let changed = match patched {
@@ -302,8 +303,8 @@ pub async fn validate(
             continue;
         };
         calls.push(async move {
-            let view = review.view(version.as_deref()).await?;
-            match call(client, webhook, review, &view, false).await {
+            let versioned = review.in_version(version.as_deref()).await?;
+            match call(client, webhook, review, &versioned, false).await {
                 Ok(response) => Ok(response.map(|response| (webhook, response))),
                 Err(why) => webhook.failed(review, &why).map(|()| None),
             }

@@ -47,7 +47,7 @@ const BUFFER_BYTES: usize = 32 << 10;
 
 /// The key of the connection pool: a request reuses a connection only if all these fields match.
 #[derive(PartialEq, Eq, Hash)]
-struct Peer {
+struct PoolKey {
     route: Route,
     /// The name in the certificate.
     name: String,
@@ -70,7 +70,7 @@ struct Connection {
 }
 
 /// The connection of a response. It closes with the response, unless it is given to [`WebhookConnections::keep`].
-pub struct Lease(Peer, Connection);
+pub struct Lease(PoolKey, Connection);
 
 /// Ends when either side closes the connection to a pod. Fails if the node or the port cannot be reached.
 pub type Forwarding = BoxFuture<'static, Result<(), ApiError>>;
@@ -92,7 +92,7 @@ pub struct WebhookClient {
     pods: Arc<dyn PodForwarder>,
     /// Ends all connections.
     closing: CancellationToken,
-    idle: Mutex<HashMap<Peer, Vec<Connection>>>,
+    idle: Mutex<HashMap<PoolKey, Vec<Connection>>>,
 }
 
 impl WebhookClient {
@@ -111,12 +111,12 @@ impl WebhookClient {
         }
     }
 
-    fn take(&self, peer: &Peer) -> Option<Connection> {
-        self.idle.lock().get_mut(peer)?.pop()
+    fn take(&self, pool_key: &PoolKey) -> Option<Connection> {
+        self.idle.lock().get_mut(pool_key)?.pop()
     }
 
     /// Keeps a connection whose response has been read to its end.
-    pub fn keep(&self, Lease(peer, connection): Lease) {
+    pub fn keep(&self, Lease(pool_key, connection): Lease) {
         connection.activity.was_used.store(true, Ordering::Relaxed);
         connection.activity.is_busy.store(false, Ordering::Relaxed);
         let mut idle = self.idle.lock();
@@ -124,7 +124,7 @@ impl WebhookClient {
             connections.retain(|connection| !connection.sender.is_closed());
             !connections.is_empty()
         });
-        let connections = idle.entry(peer).or_default();
+        let connections = idle.entry(pool_key).or_default();
         if connections.len() < MAX_IDLE {
             connections.push(connection);
         }
@@ -201,7 +201,7 @@ impl WebhookClient {
         let host = http::HeaderValue::from_str(&target.authority).map_err(WebhookError::config)?;
         request.headers_mut().insert(http::header::HOST, host);
 
-        let peer = Peer {
+        let pool_key = PoolKey {
             route: target.route.clone(),
             name: target.name.clone(),
             ca_bundle: config.ca_bundle.clone(),
@@ -209,11 +209,11 @@ impl WebhookClient {
             is_unverified: config.is_unverified,
         };
 
-        if let Some(mut connection) = self.take(&peer) {
+        if let Some(mut connection) = self.take(&pool_key) {
             connection.activity.is_busy.store(true, Ordering::Relaxed);
             if connection.sender.ready().await.is_ok() {
                 match connection.sender.send_request(request.clone()).await {
-                    Ok(response) => return Ok((response, Lease(peer, connection))),
+                    Ok(response) => return Ok((response, Lease(pool_key, connection))),
                     Err(error) if !may_repeat => return Err(failed(error)),
                     Err(_) => {}
                 }
@@ -223,7 +223,7 @@ impl WebhookClient {
         let mut connection = self.connect(config, target).await?;
         connection.sender.ready().await.map_err(failed)?;
         let response = connection.sender.send_request(request).await.map_err(failed)?;
-        Ok((response, Lease(peer, connection)))
+        Ok((response, Lease(pool_key, connection)))
     }
 
     async fn connect(&self, config: &ClientConfig, target: &Target) -> Result<Connection, WebhookError> {

@@ -6,7 +6,7 @@ mod wasi;
 use crate::{
     config::{Config, Metadata, Mode},
     host::{Verdict, fail},
-    memory::Snapshot,
+    memory::MemoryImage,
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
@@ -36,7 +36,7 @@ pub struct Kubewarden {
     mutating: bool,
     settings: String,
     /// Each call starts from here, since a command runs only once, and a policy need not free its memory.
-    initial: Snapshot,
+    initial: MemoryImage,
 }
 
 impl Kubewarden {
@@ -53,7 +53,7 @@ impl Kubewarden {
             is_command,
             mutating: metadata.mutating,
             settings: Value::Object(config.settings.clone()).to_string(),
-            initial: Snapshot::take(),
+            initial: MemoryImage::take(),
         };
         let reason = match policy.call("validate_settings", policy.settings.clone()) {
             Ok(SettingsResponse { valid: true, .. }) => {

@@ -4,7 +4,7 @@ use regorus::Value;
 use std::collections::BTreeMap;
 
 /// The position of a variable among those of its rule.
-pub type Slot = usize;
+pub type VariableId = usize;
 
 /// The position of a node in the [`Tree`].
 pub type NodeId = usize;
@@ -13,9 +13,9 @@ pub type NodeId = usize;
 #[derive(Clone)]
 pub enum Term {
     Value(Value),
-    Var(Slot),
+    Var(VariableId),
     /// A variable that gets its value here, as part of a pattern.
-    Bind(Slot),
+    Bind(VariableId),
     Input,
     /// A path below `data`.
     Data(Vec<Term>),
@@ -56,7 +56,7 @@ pub enum Step {
     /// Has a solution for each member of the collection whose key and value fit the two patterns.
     Each(Term, [Term; 2]),
     /// Holds if the statements hold for each member of the collection, with its key and value in the two variables.
-    Every(Term, [Slot; 2], Vec<Step>),
+    Every(Term, [VariableId; 2], Vec<Step>),
     Not(Box<Step>),
     /// Once it is ordered, the heads are the variables that the statements bind.
     With(Vec<(Target, Term)>, Query),
@@ -91,7 +91,7 @@ pub struct Clause {
 
 /// A constant path below `data`, with the rules that are defined there.
 #[derive(Default)]
-pub struct Node {
+pub struct RuleNode {
     /// The path, for messages.
     pub name: String,
     pub children: BTreeMap<Value, NodeId>,
@@ -106,7 +106,7 @@ pub struct Node {
 }
 
 /// The first node is `data` itself.
-pub struct Tree(pub Vec<Node>);
+pub struct Tree(pub Vec<RuleNode>);
 
 impl Tree {
     pub fn find(&self, path: &[Value]) -> Option<NodeId> {
@@ -114,7 +114,7 @@ impl Tree {
     }
 }
 
-impl Node {
+impl RuleNode {
     /// Returns whether all clauses have one constant value. As in OPA, the first that holds then ends the evaluation.
     pub fn is_constant(&self) -> bool {
         let branches = self.clauses.iter().flat_map(|clause| &clause.branches);
@@ -129,9 +129,9 @@ impl Node {
 
 impl Term {
     /// Adds the variables to `found`. Those within comprehensions count only if `is_deep`.
-    pub fn variables(&self, is_deep: bool, found: &mut Vec<Slot>) {
+    pub fn variables(&self, is_deep: bool, found: &mut Vec<VariableId>) {
         let parts = match self {
-            Term::Var(slot) | Term::Bind(slot) => return found.push(*slot),
+            Term::Var(variable) | Term::Bind(variable) => return found.push(*variable),
             Term::Value(_) | Term::Input => return,
             Term::Comprehension(..) if !is_deep => return,
             Term::Comprehension(_, query) => {
@@ -150,7 +150,7 @@ impl Term {
 
 impl Step {
     /// As [`Term::variables`]. The body of `every` is like that of a comprehension.
-    pub fn variables(&self, is_deep: bool, found: &mut Vec<Slot>) {
+    pub fn variables(&self, is_deep: bool, found: &mut Vec<VariableId>) {
         let (terms, steps): (Vec<&Term>, &[Step]) = match self {
             Step::Test(term) => (vec![term], &[]),
             Step::Unify(one, other) => (vec![one, other], &[]),

@@ -1,6 +1,6 @@
 //! Puts the rules of a template's modules into the tree of `data`, and compiles each of their bodies.
 use crate::{
-    code::{Branch, Clause, Node, NodeId, Query, Step, Term, Tree},
+    code::{Branch, Clause, NodeId, Query, RuleNode, Step, Term, Tree},
     names::{Globals, Names},
     order::{MAX_ATTEMPTS, Stuck, order},
     paths::{Key, Read, Reference, dotted, error_at, package, text},
@@ -21,7 +21,7 @@ pub struct Compiled {
 pub fn compile(modules: &[Ref<Module>]) -> Result<Compiled, String> {
     let mut compiler = Compiler {
         compiled: Compiled {
-            tree: Tree(vec![Node::default()]),
+            tree: Tree(vec![RuleNode::default()]),
             reads: BTreeSet::new(),
             problem: None,
         },
@@ -109,9 +109,9 @@ impl Compiler {
             id = *nodes[id].children.entry(key.clone()).or_insert(next);
             if id == next {
                 let name = dotted(&path[..=depth]);
-                nodes.push(Node {
+                nodes.push(RuleNode {
                     name,
-                    ..Node::default()
+                    ..RuleNode::default()
                 });
             }
         }
@@ -189,8 +189,8 @@ impl Compiler {
             let heads = heads.collect::<Result<Vec<Term>, _>>()?;
             let ordered = order(&Query { body, heads }, arity, names.variables.len(), &mut self.attempts);
             ordered.map_err(|stuck| match stuck {
-                Stuck::Unbound(slot) => {
-                    let at = names.variables.get(slot).unwrap_or(&head.at);
+                Stuck::Unbound(variable) => {
+                    let at = names.variables.get(variable).unwrap_or(&head.at);
                     error_at(at, &format!("the variable {} is not defined", at.text()))
                 }
                 Stuck::TooComplex => error_at(

@@ -1,6 +1,6 @@
 //! Computes the values of rules and functions. A rule is evaluated when it is first read, and once for each `with` around it.
 use crate::{
-    code::{Callee, Node, NodeId, Target, Tree},
+    code::{Callee, NodeId, RuleNode, Target, Tree},
     evaluate::{Context, Machine, Stop, defined, put},
 };
 use regorus::Value;
@@ -31,7 +31,7 @@ fn member<'a>(value: &'a Value, path: &[Value]) -> &'a Value {
     path.iter().fold(value, |above, key| &above[key])
 }
 
-fn several_values(node: &Node) -> String {
+fn several_values(node: &RuleNode) -> String {
     format!("the rule {} has several values", node.name)
 }
 

@@ -80,7 +80,7 @@ impl Machine<'_> {
             frame
                 .iter_mut()
                 .zip(arguments)
-                .for_each(|(slot, argument)| slot.clone_from(argument));
+                .for_each(|(variable, argument)| variable.clone_from(argument));
             let is_constant = query.heads.iter().all(|head| matches!(head, Term::Value(_)));
             let values = self.solve(query, &mut frame, !is_constant)?;
             if !values.is_empty() {
@@ -137,9 +137,9 @@ impl Machine<'_> {
                     self.fits(pattern, &value, frame)?
                 }
                 Step::Not(negated) => !self.holds(std::slice::from_ref(negated), frame)?,
-                Step::Every(collection, [key_slot, value_slot], body) => {
+                Step::Every(collection, [key_variable, value_variable], body) => {
                     each_member(&self.value(collection, frame)?, &mut |key, value| {
-                        (frame[*key_slot], frame[*value_slot]) = (key.clone(), value.clone());
+                        (frame[*key_variable], frame[*value_variable]) = (key.clone(), value.clone());
                         self.holds(body, frame)
                     })?
                 }
@@ -203,8 +203,8 @@ impl Machine<'_> {
         let mut values = inner.values.into_iter();
         for _ in 0..inner.count {
             for (head, value) in query.heads.iter().zip(&mut values) {
-                if let Term::Var(slot) = head {
-                    frame[*slot] = value;
+                if let Term::Var(variable) = head {
+                    frame[*variable] = value;
                 }
             }
             self.run(rest, frame, found)?;
@@ -225,7 +225,7 @@ impl Machine<'_> {
     /// Returns whether a value fits a pattern, and binds the pattern's variables.
     fn fits(&mut self, pattern: &Term, value: &Value, frame: &mut [Value]) -> Result<bool, Stop> {
         match (pattern, value) {
-            (Term::Bind(slot), _) => frame[*slot] = value.clone(),
+            (Term::Bind(variable), _) => frame[*variable] = value.clone(),
             (Term::Literal(Collection::Array, patterns), Value::Array(items)) if patterns.len() == items.len() => {
                 for (pattern, item) in patterns.iter().zip(items.iter()) {
                     if !self.fits(pattern, item, frame)? {
@@ -252,7 +252,7 @@ impl Machine<'_> {
     fn value(&mut self, term: &Term, frame: &mut [Value]) -> Result<Value, Stop> {
         match term {
             Term::Value(value) => Ok(value.clone()),
-            Term::Var(slot) | Term::Bind(slot) => defined(&frame[*slot]),
+            Term::Var(variable) | Term::Bind(variable) => defined(&frame[*variable]),
             Term::Input => defined(&self.context.input),
             Term::Data(path) => self.nested(|this| this.values(path, frame).and_then(|path| this.document_at(&path))),
             Term::Index(root, path) => self.nested(|this| {

@@ -4,7 +4,7 @@
 //! Any other name is a variable of the whole rule.
 use crate::{
     builtins::Builtin,
-    code::{Callee, Collection, NodeId, Query, Slot, Step, Target, Term, Tree},
+    code::{Callee, Collection, NodeId, Query, Step, Target, Term, Tree, VariableId},
     negation::negate,
     paths::{Key, Read, Reference, dotted, error_at, operator, scalar, text, unexpected},
     unions::misread_comprehension,
@@ -24,8 +24,8 @@ pub struct Names<'a> {
     reads: &'a mut BTreeSet<Read>,
     /// Where each variable first appears.
     pub variables: Vec<&'a Span>,
-    declared: Vec<(&'a str, Slot)>,
-    undeclared: BTreeMap<&'a str, Slot>,
+    declared: Vec<(&'a str, VariableId)>,
+    undeclared: BTreeMap<&'a str, VariableId>,
 }
 
 impl<'a> Names<'a> {
@@ -43,8 +43,9 @@ impl<'a> Names<'a> {
     /// Makes the first variables those of the arguments, and returns the statements that match them with the parameters.
     pub fn parameters(&mut self, patterns: &'a [Ref<Expr>]) -> Result<Vec<Step>, String> {
         self.variables.extend(patterns.iter().map(|pattern| pattern.span()));
-        let matched =
-            |(slot, pattern): (Slot, &'a Ref<Expr>)| Ok(Step::Unify(self.pattern(pattern, 0)?, Term::Var(slot)));
+        let matched = |(variable, pattern): (VariableId, &'a Ref<Expr>)| {
+            Ok(Step::Unify(self.pattern(pattern, 0)?, Term::Var(variable)))
+        };
         patterns.iter().enumerate().map(matched).collect()
     }
 
@@ -69,20 +70,20 @@ impl<'a> Names<'a> {
         Ok(steps)
     }
 
-    fn new_variable(&mut self, at: &'a Span) -> Slot {
+    fn new_variable(&mut self, at: &'a Span) -> VariableId {
         self.variables.push(at);
         self.variables.len() - 1
     }
 
-    fn declare(&mut self, name: &'a Span) -> Slot {
-        let slot = self.new_variable(name);
+    fn declare(&mut self, name: &'a Span) -> VariableId {
+        let variable = self.new_variable(name);
         self.declared
-            .extend((name.text() != "_").then_some((name.text(), slot)));
-        slot
+            .extend((name.text() != "_").then_some((name.text(), variable)));
+        variable
     }
 
     /// Looks among the declarations from the position `since`.
-    fn declared(&self, name: &str, since: usize) -> Option<Slot> {
+    fn declared(&self, name: &str, since: usize) -> Option<VariableId> {
         Some(self.declared[since..].iter().rfind(|known| known.0 == name)?.1)
     }
 
@@ -259,7 +260,7 @@ impl<'a> Names<'a> {
             None => self.term(reference.root)?,
             Some("_") => Term::Var(self.new_variable(at)),
             Some(name) => match (self.declared(name, 0), self.globals.get(name)) {
-                (Some(slot), _) => Term::Var(slot),
+                (Some(variable), _) => Term::Var(variable),
                 (None, Some(global)) => {
                     if name == "data" {
                         self.reads.extend(reference.inventory_read()?);
@@ -272,13 +273,13 @@ impl<'a> Names<'a> {
                     }
                 }
                 (None, None) => {
-                    let slot = self
+                    let variable = self
                         .undeclared
                         .get(name)
                         .copied()
                         .unwrap_or_else(|| self.new_variable(at));
-                    self.undeclared.insert(name, slot);
-                    Term::Var(slot)
+                    self.undeclared.insert(name, variable);
+                    Term::Var(variable)
                 }
             },
         };

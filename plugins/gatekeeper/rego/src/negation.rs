@@ -2,11 +2,11 @@
 //! but `not a.b` and `not a.b == 1` hold.
 use crate::{
     builtins::Builtin,
-    code::{Callee, Slot, Step, Term},
+    code::{Callee, Step, Term, VariableId},
 };
 
 /// `has_result` marks `f(a, result)`, which arrives as a unification. `new_variable` makes a variable for an operand.
-pub fn negate(mut step: Step, has_result: bool, new_variable: &mut dyn FnMut() -> Slot) -> Vec<Step> {
+pub fn negate(mut step: Step, has_result: bool, new_variable: &mut dyn FnMut() -> VariableId) -> Vec<Step> {
     // Only a call of `walk` arrives with an index, which iterates over its results.
     if let (true, Step::Unify(result, Term::Index(results, _)), Some(member)) =
         (has_result, &step, Builtin::named("internal.member_2"))
@@ -38,7 +38,7 @@ pub fn negate(mut step: Step, has_result: bool, new_variable: &mut dyn FnMut() -
 
 struct Mover<'a> {
     steps: Vec<Step>,
-    new_variable: &'a mut dyn FnMut() -> Slot,
+    new_variable: &'a mut dyn FnMut() -> VariableId,
 }
 
 impl Mover<'_> {

@@ -2,21 +2,21 @@
 //!
 //! As in OPA, the statements keep their order where they can. One that needs an unbound variable waits for the next pass. Afterwards
 //! it is known for each variable where it gets its value, so the evaluation never has to undo a binding.
-use crate::code::{Collection, Query, Slot, Step, Term};
+use crate::code::{Collection, Query, Step, Term, VariableId};
 use std::collections::BTreeSet;
 
 /// The most terms and statements that are tried for one template. Passes within nested comprehensions multiply.
 pub const MAX_ATTEMPTS: usize = 500_000;
 
 pub enum Stuck {
-    Unbound(Slot),
+    Unbound(VariableId),
     TooComplex,
 }
 
 /// Returns the ordered query and the number of its variables. Of the given `variables`, the first are `arguments`.
 pub fn order(query: &Query, arguments: usize, variables: usize, attempts: &mut usize) -> Result<(Query, usize), Stuck> {
     let mut orderer = Orderer {
-        is_bound: (0..variables).map(|slot| slot < arguments).collect(),
+        is_bound: (0..variables).map(|variable| variable < arguments).collect(),
         trail: Vec::new(),
         enclosing: BTreeSet::new(),
         steps: Vec::new(),
@@ -29,9 +29,9 @@ pub fn order(query: &Query, arguments: usize, variables: usize, attempts: &mut u
 struct Orderer<'a> {
     is_bound: Vec<bool>,
     /// The bound variables, in the order of their binding.
-    trail: Vec<Slot>,
+    trail: Vec<VariableId>,
     /// The variables of the bodies that are being ordered. A comprehension shares these, and has any others to itself.
-    enclosing: BTreeSet<Slot>,
+    enclosing: BTreeSet<VariableId>,
     /// The ordered statements of the innermost body.
     steps: Vec<Step>,
     attempts: &'a mut usize,
@@ -41,28 +41,28 @@ impl Orderer<'_> {
     fn query(&mut self, body: &[Step], heads: &[Term]) -> Result<Query, Stuck> {
         let mut own = Vec::new();
         body.iter().for_each(|step| step.variables(false, &mut own));
-        own.retain(|slot| self.enclosing.insert(*slot));
+        own.retain(|variable| self.enclosing.insert(*variable));
         let outer = std::mem::take(&mut self.steps);
         let heads = self.body(body).and_then(|()| self.values(heads));
-        own.iter().for_each(|slot| _ = self.enclosing.remove(slot));
+        own.iter().for_each(|variable| _ = self.enclosing.remove(variable));
         let body = std::mem::replace(&mut self.steps, outer);
         Ok(Query { body, heads: heads? })
     }
 
     /// Orders a body whose bindings end with it. `given` has the variables that are bound at its start.
-    fn closure(&mut self, given: &[Slot], body: &[Step], heads: &[Term]) -> Result<Query, Stuck> {
+    fn closure(&mut self, given: &[VariableId], body: &[Step], heads: &[Term]) -> Result<Query, Stuck> {
         let mut used = Vec::new();
         body.iter().for_each(|step| step.variables(true, &mut used));
         heads.iter().for_each(|head| head.variables(true, &mut used));
         self.spend(used.len())?;
-        if let Some(slot) = used
+        if let Some(variable) = used
             .iter()
-            .find(|slot| self.enclosing.contains(slot) && !self.is_bound[**slot])
+            .find(|variable| self.enclosing.contains(variable) && !self.is_bound[**variable])
         {
-            return Err(Stuck::Unbound(*slot));
+            return Err(Stuck::Unbound(*variable));
         }
         let bindings = self.trail.len();
-        given.iter().for_each(|slot| self.bind(*slot));
+        given.iter().for_each(|variable| self.bind(*variable));
         let query = self.query(body, heads);
         self.unbind(bindings);
         query
@@ -108,22 +108,22 @@ impl Orderer<'_> {
         }
     }
 
-    fn bind(&mut self, slot: Slot) {
-        self.is_bound[slot] = true;
-        self.trail.push(slot);
+    fn bind(&mut self, variable: VariableId) {
+        self.is_bound[variable] = true;
+        self.trail.push(variable);
     }
 
     fn unbind(&mut self, bindings: usize) {
         self.trail
             .drain(bindings..)
-            .for_each(|slot| self.is_bound[slot] = false);
+            .for_each(|variable| self.is_bound[variable] = false);
     }
 
-    fn new_bound_variable(&mut self) -> Slot {
-        let slot = self.is_bound.len();
+    fn new_bound_variable(&mut self) -> VariableId {
+        let variable = self.is_bound.len();
         self.is_bound.push(false);
-        self.bind(slot);
-        slot
+        self.bind(variable);
+        variable
     }
 
     /// OPA refuses a negation that iterates, as in `not a[_] == 1`. Stored templates may have one, so with `is_lenient` the
@@ -142,14 +142,16 @@ impl Orderer<'_> {
                 self.steps.push(Step::Each(collection, patterns));
                 return self.body(&checks);
             }
-            Step::Every(collection, slots, body) => {
-                Step::Every(self.value(collection)?, *slots, self.closure(slots, body, &[])?.body)
-            }
+            Step::Every(collection, variables, body) => Step::Every(
+                self.value(collection)?,
+                *variables,
+                self.closure(variables, body, &[])?.body,
+            ),
             Step::Not(negated) => {
                 let bindings = self.trail.len();
                 self.step(negated, false)?;
-                if let Some(slot) = self.trail.get(bindings).filter(|_| !is_lenient) {
-                    return Err(Stuck::Unbound(*slot));
+                if let Some(variable) = self.trail.get(bindings).filter(|_| !is_lenient) {
+                    return Err(Stuck::Unbound(*variable));
                 }
                 Step::Not(Box::new(self.steps.pop().ok_or(Stuck::TooComplex)?))
             }
@@ -184,7 +186,7 @@ impl Orderer<'_> {
     /// Returns whether a term is a pattern with an unbound variable.
     fn binds(&self, term: &Term) -> bool {
         match term {
-            Term::Var(slot) => !self.is_bound[*slot],
+            Term::Var(variable) => !self.is_bound[*variable],
             Term::Literal(Collection::Array | Collection::Object, members) => {
                 members.iter().any(|member| self.binds(member))
             }
@@ -196,9 +198,9 @@ impl Orderer<'_> {
     fn pattern(&mut self, term: &Term, checks: &mut Vec<Step>) -> Result<Term, Stuck> {
         self.spend(1)?;
         Ok(match term {
-            Term::Var(slot) if !self.is_bound[*slot] => {
-                self.bind(*slot);
-                Term::Bind(*slot)
+            Term::Var(variable) if !self.is_bound[*variable] => {
+                self.bind(*variable);
+                Term::Bind(*variable)
             }
             Term::Var(_) | Term::Value(_) => term.clone(),
             Term::Literal(kind @ (Collection::Array | Collection::Object), members) => {
@@ -209,9 +211,9 @@ impl Orderer<'_> {
                 Term::Literal(*kind, members.collect::<Result<_, _>>()?)
             }
             _ => {
-                let slot = self.new_bound_variable();
-                checks.push(Step::Unify(Term::Var(slot), term.clone()));
-                Term::Bind(slot)
+                let variable = self.new_bound_variable();
+                checks.push(Step::Unify(Term::Var(variable), term.clone()));
+                Term::Bind(variable)
             }
         })
     }
@@ -238,7 +240,7 @@ impl Orderer<'_> {
     fn value(&mut self, term: &Term) -> Result<Term, Stuck> {
         self.spend(1)?;
         Ok(match term {
-            Term::Var(slot) if !self.is_bound[*slot] => return Err(Stuck::Unbound(*slot)),
+            Term::Var(variable) if !self.is_bound[*variable] => return Err(Stuck::Unbound(*variable)),
             Term::Value(_) | Term::Var(_) | Term::Bind(_) | Term::Input => term.clone(),
             Term::Data(path) => self.reference(Term::Data(Vec::new()), path)?,
             Term::Index(root, path) => {

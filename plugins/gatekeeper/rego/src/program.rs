@@ -4,7 +4,7 @@ use crate::{
     compile::{Compiled, compile},
     documents::value_at,
     paths::{Read, package},
-    spec::Source,
+    spec::RegoSource,
     syntax::parse,
 };
 use regorus::Value;
@@ -21,7 +21,7 @@ pub struct Program {
 }
 
 impl Program {
-    pub fn compile(source: Source) -> Result<Self, String> {
+    pub fn compile(source: RegoSource) -> Result<Self, String> {
         if source.rego.len() + source.libs.iter().map(String::len).sum::<usize>() > MAX_SOURCE {
             return Err(format!("the Rego and its libs have more than {} KiB", MAX_SOURCE >> 10));
         }

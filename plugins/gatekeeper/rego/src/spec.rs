@@ -6,7 +6,7 @@ const TARGET: &str = "admission.k8s.gatekeeper.sh";
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Source {
+pub struct RegoSource {
     pub rego: String,
     pub libs: Vec<String>,
     pub version: String,
@@ -42,16 +42,16 @@ impl Spec {
         }
     }
 
-    pub fn source(&self) -> Result<Source, String> {
+    pub fn source(&self) -> Result<RegoSource, String> {
         let target = match &self.targets[..] {
             [target] if target.target == TARGET => target,
             _ => return Err(format!("spec.targets must have one item, with the target {TARGET}")),
         };
         if !target.rego.is_empty() {
-            return Ok(Source {
+            return Ok(RegoSource {
                 rego: target.rego.clone(),
                 libs: target.libs.clone(),
-                ..Source::default()
+                ..RegoSource::default()
             });
         }
         match (
@@ -59,7 +59,7 @@ impl Spec {
             target.code.first(),
         ) {
             (Some(code), _) => {
-                Source::deserialize(&code.source).map_err(|error| format!("the source of the engine Rego: {error}"))
+                RegoSource::deserialize(&code.source).map_err(|error| format!("the source of the engine Rego: {error}"))
             }
             (None, Some(Code { engine, .. })) => Err(format!(
                 "the engine {engine} is not supported: add code for the engine Rego, or write a ValidatingAdmissionPolicy"

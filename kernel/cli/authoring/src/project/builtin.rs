@@ -1,5 +1,5 @@
 //! `plugin new --from`: the project that begins as a copy of a built-in plugin, with the libraries that it uses.
-use super::{Source, archive, vendor};
+use super::{ProjectFile, archive, vendor};
 use anyhow::{Context, Result, bail};
 use sampan_api::{kinds::nearest, plugin::BuiltinPlugin};
 
@@ -20,7 +20,7 @@ pub fn find(name: &str) -> Result<BuiltinPlugin> {
 }
 
 /// Returns the project's manifest, its sources and tests, and its `vendor` directory. `template` is the manifest of a new project.
-pub fn files(builtin: &BuiltinPlugin, name: &str, template: &str) -> Result<Vec<Source>> {
+pub fn files(builtin: &BuiltinPlugin, name: &str, template: &str) -> Result<Vec<ProjectFile>> {
     let all = archive::sources("plugins/")?;
     let (folder, manifest) = package(&all, builtin.name).context("the binary lacks the plugin's sources")?;
     let mut files = Vec::new();
@@ -44,13 +44,13 @@ pub fn files(builtin: &BuiltinPlugin, name: &str, template: &str) -> Result<Vec<
             }
         }
     }
-    let is_needed = |(path, _): &&Source| libraries.iter().any(|(folder, _)| path.starts_with(folder));
+    let is_needed = |(path, _): &&ProjectFile| libraries.iter().any(|(folder, _)| path.starts_with(folder));
     files.extend(vendor::sdk(&Vec::from_iter(all.iter().filter(is_needed).cloned()))?);
     Ok(files)
 }
 
 /// Returns the folder of a package, with a slash at its end, and its manifest.
-fn package<'a>(all: &'a [Source], name: &str) -> Option<(&'a str, &'a str)> {
+fn package<'a>(all: &'a [ProjectFile], name: &str) -> Option<(&'a str, &'a str)> {
     let line = format!("\nname = \"{name}\"\n");
     all.iter().find_map(|(path, text)| {
         Some((

@@ -1,5 +1,5 @@
 //! The files that a project takes from this binary: the SDK for Rust, and the contracts for other languages.
-use super::Source;
+use super::ProjectFile;
 use anyhow::{Context, Result};
 use sampan_api::plugin::World;
 use std::{collections::BTreeMap, path::Path};
@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, path::Path};
 const TOP: [&str; 2] = ["plugins/Cargo.lock", "rust-toolchain.toml"];
 
 /// Returns the SDK with all contracts, and these files of further libraries.
-pub fn sdk(libraries: &[Source]) -> Result<Vec<Source>> {
+pub fn sdk(libraries: &[ProjectFile]) -> Result<Vec<ProjectFile>> {
     let libraries = libraries.iter().map(|(path, text)| (&**path, &**text));
     let files: BTreeMap<&str, &str> = sampan_addons::SDK.iter().copied().chain(libraries).collect();
     let mut all = Vec::new();
@@ -31,7 +31,7 @@ pub fn sdk(libraries: &[Source]) -> Result<Vec<Source>> {
 }
 
 /// Returns the packages that the world of a project needs, in the layout that generators of bindings read.
-pub fn contracts(world: World) -> Result<Vec<Source>> {
+pub fn contracts(world: World) -> Result<Vec<ProjectFile>> {
     // `logging` is an interface of the controller's package 0.2, which uses 0.1.
     let mut packages = vec![
         ("lifecycle", wit("lifecycle/lifecycle.wit")?),

@@ -1,5 +1,5 @@
 //! `new`: writes the project of an HTTP component, with a test and its manifests.
-use super::{Place, Source, templates::Language, with_names};
+use super::{Place, ProjectFile, templates::Language, with_names};
 use anyhow::{Context, Result};
 use clap::{
     Args, ValueEnum,
@@ -48,7 +48,7 @@ pub fn run(args: &NewArgs) -> Result<()> {
     Ok(())
 }
 
-fn files(name: &str, language: Language) -> Result<Vec<Source>> {
+fn files(name: &str, language: Language) -> Result<Vec<ProjectFile>> {
     let (mut own, [source, commands, build, output]) = of_language(language);
     own.extend([
         ("README.md", template!("README.md")),
@@ -58,7 +58,7 @@ fn files(name: &str, language: Language) -> Result<Vec<Source>> {
         let text = text.replace("SOURCE", source).replace("COMMANDS", commands);
         with_names(&text.replace("BUILD", build).replace("OUTPUT", output), name)
     };
-    let mut files: Vec<Source> = own
+    let mut files: Vec<ProjectFile> = own
         .into_iter()
         .map(|(path, text)| (path.to_owned(), put_in(text)))
         .collect();
@@ -114,7 +114,7 @@ fn of_language(language: Language) -> (Vec<(&'static str, &'static str)>, [&'sta
 }
 
 /// Returns the project's world, and the packages of WASI.
-fn wasi(language: Language) -> Result<Vec<Source>> {
+fn wasi(language: Language) -> Result<Vec<ProjectFile>> {
     let packages = super::archive::sources("wasi/")?;
     let mut lines = packages.iter().flat_map(|(_, text)| text.lines());
     let version = lines.find_map(|line| line.strip_prefix("package wasi:http@")?.strip_suffix(';'));
@@ -124,7 +124,7 @@ fn wasi(language: Language) -> Result<Vec<Source>> {
     } else {
         version
     };
-    let file = |(path, text): &Source| (path.replace("wasi/", "wit/deps/"), text.replace(version, wanted));
+    let file = |(path, text): &ProjectFile| (path.replace("wasi/", "wit/deps/"), text.replace(version, wanted));
     let world = (
         "wit/world.wit".to_owned(),
         template!("world.wit.txt").replace("VERSION", wanted),

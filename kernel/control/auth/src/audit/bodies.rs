@@ -1,5 +1,5 @@
 //! The objects of requests and responses in audit events. Credentials stay out, whatever the policy says.
-use super::policy::{Detail, Level};
+use super::policy::{AuditLevel, Detail};
 use bytes::Bytes;
 use sampan_api::{
     json::FieldValue,
@@ -30,8 +30,8 @@ impl Bodies {
         }
         event["level"] = format!("{:?}", detail.level).into();
         for (field, body, level) in [
-            ("requestObject", &self.request, Level::Request),
-            ("responseObject", &self.response, Level::RequestResponse),
+            ("requestObject", &self.request, AuditLevel::Request),
+            ("responseObject", &self.response, AuditLevel::RequestResponse),
         ] {
             let Some(body) = body.as_ref().filter(|_| detail.level >= level) else {
                 continue;

@@ -18,7 +18,7 @@ pub struct PolicyError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd, Deserialize)]
-pub(super) enum Level {
+pub(super) enum AuditLevel {
     None,
     Metadata,
     Request,
@@ -28,7 +28,7 @@ pub(super) enum Level {
 /// How much of an action is logged.
 #[derive(Clone, Copy)]
 pub(super) struct Detail {
-    pub level: Level,
+    pub level: AuditLevel,
     pub omits_managed_fields: bool,
     /// The stage `ResponseStarted` is logged.
     pub logs_start: bool,
@@ -59,7 +59,7 @@ pub struct Policy {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct Rule {
-    level: Option<Level>,
+    level: Option<AuditLevel>,
     users: Vec<String>,
     user_groups: Vec<String>,
     verbs: Vec<String>,
@@ -130,7 +130,7 @@ impl Policy {
     pub(super) fn detail(&self, who: Option<&Identity>, verb: &str, target: &Value) -> Option<Detail> {
         let rule = self.rules.iter().find(|rule| rule.matches(who, verb, target))?;
         Some(Detail {
-            level: rule.level.filter(|level| *level != Level::None)?,
+            level: rule.level.filter(|level| *level != AuditLevel::None)?,
             omits_managed_fields: rule.omit_managed_fields.unwrap_or(self.omit_managed_fields),
             logs_start: !(self.omit_stages.iter().chain(&rule.omit_stages))
                 .any(|stage| *stage == Stage::ResponseStarted),

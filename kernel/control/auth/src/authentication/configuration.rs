@@ -82,15 +82,15 @@ struct RuleSpec {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Mappings {
-    username: Source,
-    groups: Source,
-    uid: Source,
+    username: ClaimSource,
+    groups: ClaimSource,
+    uid: ClaimSource,
     extra: Vec<Extra>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Source {
+struct ClaimSource {
     claim: String,
     prefix: Option<String>,
     expression: String,
@@ -282,7 +282,7 @@ fn computed(field: &str, source: &str) -> Result<Mapping, ConfigError> {
     ))
 }
 
-impl Source {
+impl ClaimSource {
     fn mapping(&self, field: &str, needs_prefix: bool) -> Result<Mapping, ConfigError> {
         match (self.claim.as_str(), self.expression.as_str(), &self.prefix) {
             ("", "", _) => Ok(Mapping::None),

@@ -8,14 +8,14 @@ mod proxy_reads;
 mod reads;
 pub mod request_info;
 pub mod roles;
-mod views;
+mod visibility;
 mod workers;
 
 pub use content::{check_content, check_planned};
 pub use node_restriction::{CONTROL_PLANE, is_reserved as is_reserved_label, runs_agent};
 pub use nodes::{OPENED_ON, needs_data};
 pub use reads::{check_get, check_resumption, check_selection};
-pub use views::{View, reduced};
+pub use visibility::{Visibility, reduced};
 
 use super::{audit, open_calls};
 use crate::pki::{Identity, MASTERS};

@@ -1,5 +1,5 @@
 //! Authorizes reads. Beside rules, a selector can allow a list, and an agent gets reduced objects where it may not have whole ones.
-use super::{Verb, View, check, decide, nodes, workers};
+use super::{Verb, Visibility, check, decide, nodes, workers};
 use crate::{audit, pki::Identity};
 use sampan_api::{
     ApiError, FieldSelector, Key, Reason, Revision, Selection,
@@ -12,7 +12,7 @@ use sampan_state::Snapshot;
 ///
 /// # Errors
 /// As [`check`].
-pub fn check_get(who: &Identity, key: &Key, state: &Snapshot) -> Result<View, ApiError> {
+pub fn check_get(who: &Identity, key: &Key, state: &Snapshot) -> Result<Visibility, ApiError> {
     check_reducible(who, Verb::Get, key, state)
 }
 
@@ -20,17 +20,22 @@ pub fn check_get(who: &Identity, key: &Key, state: &Snapshot) -> Result<View, Ap
 ///
 /// # Errors
 /// As [`check`].
-pub fn check_selection(who: &Identity, verb: Verb, selection: &Selection, state: &Snapshot) -> Result<View, ApiError> {
+pub fn check_selection(
+    who: &Identity,
+    verb: Verb,
+    selection: &Selection,
+    state: &Snapshot,
+) -> Result<Visibility, ApiError> {
     let name = selection.fields.name().unwrap_or_default();
     let key = Key::new(&selection.resource, &selection.namespace, name);
     if who.node().is_some_and(|node| nodes::selects_own(node, selection)) || workers::selects_own(who, selection) {
         audit::note(&action(verb, &key), name, true, String::new);
-        return Ok(View::Whole);
+        return Ok(Visibility::Whole);
     }
     if who.node().is_some() && selects_by_reduced(selection) {
         return check_reducible(who, verb, &key, state);
     }
-    check(who, verb, &key, state).map(|()| View::Whole)
+    check(who, verb, &key, state).map(|()| Visibility::Whole)
 }
 
 /// Returns whether a selection reads only what reduced objects have. Another selector would tell the values that they lack.
@@ -46,7 +51,7 @@ fn action(verb: Verb, key: &Key) -> Action<'_> {
     Action::Resource(ResourceAction::on(verb.in_rules().0, key))
 }
 
-fn check_reducible(who: &Identity, verb: Verb, key: &Key, state: &Snapshot) -> Result<View, ApiError> {
+fn check_reducible(who: &Identity, verb: Verb, key: &Key, state: &Snapshot) -> Result<Visibility, ApiError> {
     // Clients of the Kubernetes API would take a reduced object for the whole.
     if let Some(node) = who.node().filter(|_| !who.is_rest)
         && matches!(
@@ -58,9 +63,9 @@ fn check_reducible(who: &Identity, verb: Verb, key: &Key, state: &Snapshot) -> R
         audit::note(&action(verb, key), &key.name, true, || {
             "the objects of other nodes are reduced".to_owned()
         });
-        return Ok(View::OfNode(node.to_owned()));
+        return Ok(Visibility::OfNode(node.to_owned()));
     }
-    check(who, verb, key, state).map(|()| View::Whole)
+    check(who, verb, key, state).map(|()| Visibility::Whole)
 }
 
 /// Returns whether a change of a plugin can change the result of [`check_selection`] for a watch of many objects.

@@ -93,7 +93,7 @@ impl LevelSpec {
 type Waiter = (usize, oneshot::Sender<()>);
 
 #[derive(Default)]
-struct Level {
+struct PriorityLevel {
     spec: LevelSpec,
     limits: Limits,
     used: usize,
@@ -103,7 +103,7 @@ struct Level {
     turn: usize,
 }
 
-impl Level {
+impl PriorityLevel {
     /// Returns the most seats of one request, as in Kubernetes.
     fn max_width(&self) -> usize {
         let Limits { nominal, queuing, .. } = self.limits;
@@ -148,18 +148,18 @@ impl Level {
 
 #[derive(Default)]
 struct LevelTable {
-    by_uid: BTreeMap<Arc<str>, Level>,
+    by_uid: BTreeMap<Arc<str>, PriorityLevel>,
     /// The number of the last request that was queued.
     queued: u64,
 }
 
 impl LevelTable {
-    fn has_seat(&self, level: &Level) -> bool {
-        let offered = |one: &Level| one.limits.lendable.min(one.limits.nominal.saturating_sub(one.used));
-        let sum = |of: &dyn Fn(&Level) -> usize| self.by_uid.values().map(of).sum::<usize>();
+    fn has_seat(&self, level: &PriorityLevel) -> bool {
+        let offered = |one: &PriorityLevel| one.limits.lendable.min(one.limits.nominal.saturating_sub(one.used));
+        let sum = |of: &dyn Fn(&PriorityLevel) -> usize| self.by_uid.values().map(of).sum::<usize>();
         level.limits.is_exempt
             || level.used < level.limits.nominal
-            || (level.borrowed() < level.limits.borrowable && sum(&Level::borrowed) < sum(&offered))
+            || (level.borrowed() < level.limits.borrowable && sum(&PriorityLevel::borrowed) < sum(&offered))
     }
 
     /// Gives free seats to waiting requests. Of several levels, the one that has borrowed least goes first.
@@ -174,7 +174,7 @@ impl LevelTable {
                 .map(|(uid, _)| uid.clone());
             if !next
                 .and_then(|uid| self.by_uid.get_mut(&uid))
-                .is_some_and(Level::seat_next)
+                .is_some_and(PriorityLevel::seat_next)
             {
                 return;
             }

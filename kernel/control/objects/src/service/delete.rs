@@ -75,7 +75,7 @@ impl Writer {
                 custom.as_ref(),
                 &listing,
                 &selection,
-                &authorization::View::Whole,
+                &authorization::Visibility::Whole,
                 None,
                 usize::MAX,
             )

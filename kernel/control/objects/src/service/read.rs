@@ -12,7 +12,7 @@ use sampan_api::{
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_auth::{
-    authorization::{self, Verb, View},
+    authorization::{self, Verb, Visibility},
     pki::Identity,
 };
 use sampan_custom::KindVersion;
@@ -63,7 +63,7 @@ impl Reader {
             return Ok(rpc::Object::new(&key, &subresource.view(&object, custom)));
         }
 
-        let view = authorization::check_get(who, &key, &state)?;
+        let visibility = authorization::check_get(who, &key, &state)?;
         if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
             return Ok(leader.get(request.clone()).await?.into_inner());
         }
@@ -72,7 +72,7 @@ impl Reader {
         }
 
         let object = state.require(&key)?;
-        if view.reduces(&key, &object) {
+        if visibility.reduces(&key, &object) {
             return Ok(rpc::Object::new(&key, &authorization::reduced(&object)));
         }
         let object = self.kinds.view(custom, self.liveness.renewed(&key, object)).await?;
@@ -92,7 +92,7 @@ impl Reader {
         }
 
         let now = self.replica.snapshot();
-        let view = authorization::check_selection(who, Verb::List, &selection, &now)?;
+        let visibility = authorization::check_selection(who, Verb::List, &selection, &now)?;
         if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
             return Ok(leader.list(request.clone()).await?.into_inner());
         }
@@ -112,7 +112,7 @@ impl Reader {
             limit => limit.min(MAX_PAGE),
         };
         let (mut response, last) = self
-            .page(custom.as_ref(), &listing, &selection, &view, after, limit)
+            .page(custom.as_ref(), &listing, &selection, &visibility, after, limit)
             .await?;
 
         let Some(last) = last else { return Ok(response) };
@@ -181,7 +181,7 @@ impl Reader {
         custom: Option<&KindVersion>,
         listing: &Listing,
         selection: &Selection,
-        view: &View,
+        visibility: &Visibility,
         after: Option<&Key>,
         limit: usize,
     ) -> Result<(rpc::ListResponse, Option<Key>), ApiError> {
@@ -197,8 +197,11 @@ impl Reader {
         let selected: Vec<_> = {
             let stored = custom.is_none().then(|| listing.list_after(selection, after));
             let all = viewed.into_iter().chain(stored.into_iter().flatten());
-            let shown =
-                all.filter_map(|(key, object)| view.listed(&key, object, &listing.state).map(|object| (key, object)));
+            let shown = all.filter_map(|(key, object)| {
+                visibility
+                    .listed(&key, object, &listing.state)
+                    .map(|object| (key, object))
+            });
             shown.take(limit.saturating_add(1)).collect()
         };
         let bytes: usize = selected.iter().map(|(_, object)| object.weight()).sum();

@@ -1,6 +1,6 @@
 //! The tasks that read changes for watches: one for each resource, and for each single object, while it is watched.
 use super::{
-    groups::{Groups, Member},
+    groups::{Groups, WatchMember},
     index::LabelIndex,
     start::Start,
 };
@@ -27,13 +27,13 @@ const SKIPPED_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Each watch sends at most one of each, which bounds their channel.
 enum Request {
-    Add(Member, oneshot::Sender<Box<Start>>),
-    Remove(Member),
+    Add(WatchMember, oneshot::Sender<Box<Start>>),
+    Remove(WatchMember),
 }
 
 /// A watch's place in a dispatcher, until it is dropped.
 pub struct Subscription {
-    pub member: Member,
+    pub member: WatchMember,
     requests: mpsc::UnboundedSender<Request>,
 }
 
@@ -67,7 +67,7 @@ impl Dispatchers {
     pub async fn subscribe(
         &self,
         replica: &ReplicaHandle,
-        member: Member,
+        member: WatchMember,
     ) -> Result<(Subscription, Box<Start>), ApiError> {
         let (reply, start) = oneshot::channel();
         let mut subscription = {

@@ -20,14 +20,14 @@ const PAUSE_PER_WATCH: Duration = Duration::from_micros(500);
 
 /// A watch as its dispatcher knows it.
 #[derive(Clone)]
-pub struct Member {
+pub struct WatchMember {
     pub filter: Arc<Filter>,
     /// Empty unless the client is an agent.
     pub node: Arc<str>,
     pub inbox: Arc<Inbox>,
 }
 
-impl Member {
+impl WatchMember {
     fn id(&self) -> (Arc<str>, usize) {
         (self.node.clone(), Arc::as_ptr(&self.inbox).addr())
     }
@@ -35,7 +35,7 @@ impl Member {
 
 struct Group {
     filter: Arc<Filter>,
-    /// By [`Member::id`].
+    /// By [`WatchMember::id`].
     inboxes: BTreeMap<(Arc<str>, usize), Arc<Inbox>>,
     /// All members know this revision, or a later one.
     bookmarked: Revision,
@@ -95,7 +95,7 @@ impl Groups {
     }
 
     /// Adds a watch at a revision. Returns the filter of its group if that has other members.
-    pub fn add(&mut self, member: &Member, revision: Revision) -> Option<Arc<Filter>> {
+    pub fn add(&mut self, member: &WatchMember, revision: Revision) -> Option<Arc<Filter>> {
         let groups = self.by_term.entry(term_of(&member.filter.selection)).or_default();
         if let Some(group) = groups.iter_mut().find(|group| group.filter == member.filter) {
             group.inboxes.insert(member.id(), member.inbox.clone());
@@ -110,7 +110,7 @@ impl Groups {
         None
     }
 
-    pub fn remove(&mut self, member: &Member) {
+    pub fn remove(&mut self, member: &WatchMember) {
         let term = term_of(&member.filter.selection);
         let id = member.id();
         let Some(groups) = self.by_term.get_mut(&term) else {
@@ -187,7 +187,7 @@ mod tests {
         let (mut groups, inbox) = (Groups::default(), Arc::<Inbox>::default());
         for number in 0..watches {
             let (filter, node, inbox) = (filter.clone(), number.to_string().into(), inbox.clone());
-            groups.add(&Member { filter, node, inbox }, 0);
+            groups.add(&WatchMember { filter, node, inbox }, 0);
         }
         let event = Event {
             cause: Default::default(),

@@ -2,7 +2,7 @@
 use super::{
     dispatcher::Dispatchers,
     filter::Filter,
-    groups::Member,
+    groups::WatchMember,
     item::Items,
     metrics,
     projection::Projection,
@@ -15,7 +15,7 @@ use super::{
 use futures::{StreamExt, TryStreamExt, future::OptionFuture, stream::BoxStream};
 use sampan_api::{ApiError, FieldSelector, Reason, Selection, rpc, uid_digest::UidDigest};
 use sampan_auth::{
-    authorization::{self, View},
+    authorization::{self, Visibility},
     pki::{Identity, MASTERS},
 };
 use sampan_kinds::strategy_of;
@@ -79,7 +79,7 @@ impl Watches {
         let _permit = OptionFuture::from(is_node.then(|| self.opening.acquire())).await;
 
         let filter = Arc::new(Filter {
-            is_reduced: authorize(who, selection, &self.replica.snapshot())? != View::Whole,
+            is_reduced: authorize(who, selection, &self.replica.snapshot())? != Visibility::Whole,
             selection: selection.clone(),
             projection: Projection::parse(&request.fields)?.omitting_revision(request.patches),
             patches: request.patches && conversion.is_none(),
@@ -87,7 +87,7 @@ impl Watches {
         });
 
         let is_stored = conversion.is_none();
-        let member = Member {
+        let member = WatchMember {
             filter: if is_stored {
                 filter.clone()
             } else {

@@ -8,7 +8,7 @@ use sampan_api::{
     uid_digest::UidDigest,
 };
 use sampan_auth::{
-    authorization::View,
+    authorization::Visibility,
     pki::{Identity, NODES},
 };
 use sampan_replica::{CHECKPOINTS, ReplicaConfig, ReplicaHandle, write_checkpoint};
@@ -176,11 +176,11 @@ impl Client {
 
     /// Selects without an index.
     fn expected(&self, state: &Snapshot) -> BTreeMap<String, Value> {
-        let (all, view) = (Selection::of("pods"), View::OfNode(self.node.to_owned()));
+        let (all, visibility) = (Selection::of("pods"), Visibility::OfNode(self.node.to_owned()));
         let projection = Projection::parse(&self.request.fields).unwrap();
         let selected = state.list(&all).filter(|(key, pod)| self.selection.matches(key, pod));
         selected
-            .map(|(key, pod)| entry(&projection.json(&view.listed(&key, pod, state).unwrap())))
+            .map(|(key, pod)| entry(&projection.json(&visibility.listed(&key, pod, state).unwrap())))
             .collect()
     }
 }

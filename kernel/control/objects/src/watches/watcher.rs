@@ -14,7 +14,7 @@ use futures::{
 };
 use sampan_api::{ApiError, Reason, Revision, Selection, rpc::EventType};
 use sampan_auth::{
-    authorization::{self, Verb, View},
+    authorization::{self, Verb, Visibility},
     pki::Identity,
 };
 use sampan_replica::ReplicaHandle;
@@ -48,7 +48,7 @@ pub enum First {
     Difference(Vec<Arc<Change>>, Vec<Arc<Event>>),
 }
 
-pub fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<View, ApiError> {
+pub fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<Visibility, ApiError> {
     if let Some(token) = &who.token {
         token.remaining(state)?;
     }
@@ -203,8 +203,8 @@ impl Watcher {
 
     /// Roles can be taken away, and a node's right to a Secret ends with its last pod that names it.
     fn check_rights(&self) -> Result<(), ApiError> {
-        let view = authorize(&self.who, &self.filter.selection, &self.replica.snapshot())?;
-        if (view != View::Whole) != self.filter.is_reduced {
+        let visibility = authorize(&self.who, &self.filter.selection, &self.replica.snapshot())?;
+        if (visibility != Visibility::Whole) != self.filter.is_reduced {
             return Err(ApiError::new(
                 Reason::Expired,
                 "the rights of the node have changed: list again",

@@ -20,27 +20,27 @@ const NODE_STATUS: &[&str] = &["addresses", "daemonEndpoints", "conditions.type"
 
 /// How much of its objects an allowed read shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum View {
+pub enum Visibility {
     Whole,
     /// Only the objects of this node are whole.
     OfNode(String),
 }
 
-impl View {
+impl Visibility {
     /// Returns whether the reader gets only the result of [`reduced`].
     pub fn reduces(&self, key: &Key, object: &Object) -> bool {
         match (self, &*key.resource) {
-            (View::Whole, _) => false,
-            (View::OfNode(node), "pods") => !super::nodes::bound_to(object, node),
-            (View::OfNode(node), "nodes") => *key.name != **node,
-            (View::OfNode(_), _) => true,
+            (Visibility::Whole, _) => false,
+            (Visibility::OfNode(node), "pods") => !super::nodes::bound_to(object, node),
+            (Visibility::OfNode(node), "nodes") => *key.name != **node,
+            (Visibility::OfNode(_), _) => true,
         }
     }
 
     /// Returns an object as a list shows it. The volumes of other nodes are left out.
     pub fn listed(&self, key: &Key, object: Arc<Object>, state: &Snapshot) -> Option<Arc<Object>> {
         match self {
-            View::OfNode(node) if key.resource == storage::VOLUMES => {
+            Visibility::OfNode(node) if key.resource == storage::VOLUMES => {
                 super::nodes::needs_data(node, &object, state).then_some(object)
             }
             _ if self.reduces(key, &object) => Some(Arc::new(reduced(&object))),
