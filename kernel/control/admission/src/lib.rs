@@ -28,6 +28,7 @@ pub mod signing_requests;
 pub mod type_checking;
 mod validating_policies;
 mod versions;
+mod webhook_answer;
 mod webhooks;
 
 pub use chain::{Admission, Chain};

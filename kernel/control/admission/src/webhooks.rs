@@ -5,9 +5,10 @@ use super::{
     expressions::{self, Conditions, NamedSource},
     matching::{MatchSpec, Matched, Matcher},
     review::{Review, VersionedRequest},
+    webhook_answer::{AdmissionResponse, AdmissionReview},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::{ApiError, Object, Reason, is_name, json::FieldValue};
+use sampan_api::{ApiError, Object, Reason, is_name};
 use sampan_metrics::{Distribution, SECONDS};
 use sampan_patch::json_patch;
 use sampan_plugin_host::computing;
@@ -132,6 +133,21 @@ impl Webhook {
         }
     }
 
+    /// Returns the AdmissionReview that the webhook gets.
+    fn question(&self, versioned: &VersionedRequest, uid: &str) -> Value {
+        let mut body =
+            json!({"apiVersion": self.review_version, "kind": "AdmissionReview", "request": versioned.request});
+        let request = &mut body["request"];
+        request["uid"] = uid.into();
+        request["object"] = versioned.object.clone();
+        request["oldObject"] = versioned.old.clone();
+        if self.sees_dry_runs {
+            request["dryRun"] = true.into();
+            request["options"]["dryRun"] = json!(["All"]);
+        }
+        body
+    }
+
     /// Returns the field `response` of a valid answer.
     fn response_in(&self, mut answer: Value, uid: &str, may_patch: bool) -> Result<Value, StepError> {
         let invalid = |why: &str| StepError::Response(why.to_owned());
@@ -144,14 +160,16 @@ impl Webhook {
             return Ok(response);
         }
 
-        let has_patch = patch_in(&response).is_some();
-        let error = if answer["apiVersion"] != **version || answer["kind"] != "AdmissionReview" {
+        let envelope = AdmissionReview::new(&answer);
+        let given = AdmissionResponse::new(&response);
+        let has_patch = given.encoded_patch().is_some();
+        let error = if envelope.api_version() != version || envelope.kind() != "AdmissionReview" {
             invalid(&format!("expected webhook response of {version}, Kind=AdmissionReview"))
-        } else if response["uid"] != uid {
+        } else if given.uid() != uid {
             invalid(&format!("expected response.uid={uid:?}"))
         } else if has_patch && !may_patch {
             invalid("validating webhook may not return response.patch")
-        } else if has_patch && response["patchType"] != "JSONPatch" {
+        } else if has_patch && given.patch_type() != "JSONPatch" {
             invalid("webhook returned response.patch without the response.patchType JSONPatch")
         } else {
             return Ok(response);
@@ -163,24 +181,23 @@ impl Webhook {
     ///
     /// # Errors
     /// If it denies the request.
-    fn handle_response(&self, response: &Value, review: &mut Review<'_>) -> Result<(), ApiError> {
-        response["warnings"].strings().for_each(|warning| review.warn(warning));
-        for (key, value) in response["auditAnnotations"].entries().take(64) {
-            review.audit(&format!("{}/{key:.63}", self.name), value.as_str().unwrap_or_default());
+    fn handle_response(&self, response: AdmissionResponse<'_>, review: &mut Review<'_>) -> Result<(), ApiError> {
+        response.warnings().iter().for_each(|warning| review.warn(warning));
+        for (key, value) in response.audit_annotations().iter().take(64) {
+            review.audit(&format!("{}/{key:.63}", self.name), value);
         }
-        if response["allowed"] == true {
+        if response.allowed() {
             return Ok(());
         }
 
-        let status = &response["status"];
-        let mut texts = ["message", "reason"]
+        let status = response.status();
+        let why = [status.message(), status.reason()]
             .into_iter()
-            .filter_map(|field| status[field].as_str());
-        let why = texts.find(|text| !text.is_empty());
+            .find(|text| !text.is_empty());
         let why = why.map_or(" without explanation".to_owned(), |why| {
             format!(": {why:.MAX_MESSAGE$}")
         });
-        let reason = match status["code"].number() {
+        let reason = match status.code() {
             401 => Reason::Unauthorized,
             403 => Reason::Forbidden,
             409 => Reason::Conflict,
@@ -210,10 +227,6 @@ impl Webhook {
     }
 }
 
-fn patch_in(response: &Value) -> Option<&str> {
-    response["patch"].as_str().filter(|patch| !patch.is_empty())
-}
-
 /// Calls a webhook, unless its match conditions exclude the request. Returns its response.
 async fn call(
     client: &WebhookClient,
@@ -228,15 +241,7 @@ async fn call(
     }
 
     let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
-    let mut body =
-        json!({"apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": versioned.request});
-    body["request"]["uid"] = uid.as_str().into();
-    body["request"]["object"] = versioned.object.clone();
-    body["request"]["oldObject"] = versioned.old.clone();
-    if webhook.sees_dry_runs {
-        body["request"]["dryRun"] = true.into();
-        body["request"]["options"]["dryRun"] = json!(["All"]);
-    }
+    let body = webhook.question(versioned, uid.as_str());
 
     let started = Instant::now();
     let answer = client.call(&webhook.client, &body, webhook.timeout).await;
@@ -245,13 +250,13 @@ async fn call(
         .map_err(failed)
         .and_then(|answer| webhook.response_in(answer, &uid, may_patch));
 
-    let is_allowed = response
-        .as_ref()
-        .map_or(webhook.ignores_failure, |response| response["allowed"] == true);
+    let is_allowed = response.as_ref().map_or(webhook.ignores_failure, |response| {
+        AdmissionResponse::new(response).allowed()
+    });
     let labels = [
         webhook.name.as_str(),
         if may_patch { "admit" } else { "validating" },
-        versioned.request["operation"].as_str().unwrap_or_default(),
+        review.request.operation.as_str(),
         if is_allowed { "false" } else { "true" },
     ];
     CALL_TIME.time(labels, started.elapsed());
@@ -270,12 +275,13 @@ pub async fn mutate(client: &WebhookClient, webhook: &Webhook, review: &mut Revi
         Err(why) => return webhook.failed(review, &why).map(|()| false),
     };
 
-    let patched = patch_in(&response).map(|patch| {
+    let response = AdmissionResponse::new(&response);
+    let patched = response.encoded_patch().map(|patch| {
         let patch = STANDARD.decode(patch).map_err(StepError::invalid)?;
         patched(&versioned.object, &patch)
     });
     drop(versioned);
-    webhook.handle_response(&response, review)?;
+    webhook.handle_response(response, review)?;
 
     let changed = match patched {
         Some(Ok(Some(object))) => review.change(&object, version.is_some()).await,
@@ -313,7 +319,7 @@ pub async fn validate(
 
     for answer in futures::future::join_all(calls).await {
         if let Some((webhook, response)) = answer? {
-            webhook.handle_response(&response, review)?;
+            webhook.handle_response(AdmissionResponse::new(&response), review)?;
         }
     }
     Ok(())

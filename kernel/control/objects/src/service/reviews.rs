@@ -6,10 +6,9 @@ use k8s_openapi::api::{
 };
 use sampan_api::{
     ApiError, Cause, FieldSelector, Key, Object,
-    json::FieldValue,
     rbac::{ALL, Action, ResourceAction, Rule},
     rpc::{self, write_response::Outcome},
-    views::{self, ResourceAttributes, SubjectAccessReviewStatus, SubjectRulesReviewStatus},
+    views::{self, List, ResourceAttributes, SubjectAccessReviewStatus, SubjectRulesReviewStatus},
 };
 use sampan_auth::{
     authorization::{self, Decision},
@@ -18,6 +17,14 @@ use sampan_auth::{
 use sampan_kinds::{Document, validate};
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
+
+views::declare! {
+    /// A selector in the `resourceAttributes` of an access review. The schema does not describe its fields.
+    SelectorAttributes {
+        raw_selector: &'a str = "rawSelector";
+        requirements: List<'a, &'a Value>;
+    }
+}
 
 impl Writer {
     /// Returns a review with its status, to a user who may create it.
@@ -48,18 +55,14 @@ impl Writer {
                 "token is required for TokenReview in authentication",
             ));
         }
-        Ok(
-            match self
-                .authenticator
-                .verify(&spec.token, &spec.audiences.unwrap_or_default())
-                .await
-            {
-                Ok((who, audiences)) => json!({"authenticated": true, "user": who.user_info(), "audiences": audiences}),
-                Err(error) => {
-                    json!({"authenticated": false, "user": {}, "error": format!("invalid bearer token: {error}")})
-                }
-            },
-        )
+
+        let audiences = spec.audiences.unwrap_or_default();
+        Ok(match self.authenticator.verify(&spec.token, &audiences).await {
+            Ok((who, audiences)) => json!({"authenticated": true, "user": who.user_info(), "audiences": audiences}),
+            Err(error) => {
+                json!({"authenticated": false, "user": {}, "error": format!("invalid bearer token: {error}")})
+            }
+        })
     }
 }
 
@@ -87,11 +90,13 @@ fn access(caller: &Identity, review: &Object, state: &Snapshot) -> Result<Value,
 
     let given = review.field_value("spec");
     let on = views::SubjectAccessReviewSpec::new(&given).resource_attributes();
-    check_selector(review, ResourceAttributes::FIELD_SELECTOR.name, on.field_selector())?;
-    check_selector(review, ResourceAttributes::LABEL_SELECTOR.name, on.label_selector())?;
+    let fields = SelectorAttributes::new(on.field_selector());
+    let labels = SelectorAttributes::new(on.label_selector());
+    check_selector(review, ResourceAttributes::FIELD_SELECTOR.name, fields)?;
+    check_selector(review, ResourceAttributes::LABEL_SELECTOR.name, labels)?;
 
     let decision = match who.node() {
-        Some(node) if lists_pods_of(node, &action, on.field_selector()) => Decision::Allowed,
+        Some(node) if lists_pods_of(node, &action, fields) => Decision::Allowed,
         _ => authorization::decide(who, &action, state),
     };
 
@@ -139,9 +144,9 @@ fn action_of<'a>(review: &Object, spec: &'a SubjectAccessReviewSpec) -> Result<A
     }
 }
 
-/// Checks that a selector has exactly one of its two forms. The schema does not describe its fields.
-fn check_selector(review: &Object, name: &str, selector: &Value) -> Result<(), ApiError> {
-    if selector.is_null() || selector["rawSelector"].text().is_empty() != selector["requirements"].items().is_empty() {
+/// Checks that a selector has exactly one of its two forms.
+fn check_selector(review: &Object, name: &str, selector: SelectorAttributes<'_>) -> Result<(), ApiError> {
+    if !selector.is_set() || selector.raw_selector().is_empty() != selector.requirements().is_empty() {
         return Ok(());
     }
     let field = format!("resourceAttributes.{name}");
@@ -149,14 +154,14 @@ fn check_selector(review: &Object, name: &str, selector: &Value) -> Result<(), A
 }
 
 /// Returns whether a review asks for a list or a watch of only the pods on one node.
-fn lists_pods_of(node: &str, action: &Action<'_>, selector: &Value) -> bool {
+fn lists_pods_of(node: &str, action: &Action<'_>, selector: SelectorAttributes<'_>) -> bool {
     let Action::Resource(on) = action else { return false };
     let requirement = json!({"key": "spec.nodeName", "operator": "In", "values": [node]});
-    let raw = FieldSelector::parse(selector["rawSelector"].text());
+    let raw = FieldSelector::parse(selector.raw_selector());
     matches!(
         (on.verb, on.group, on.resource, on.subresource),
         ("list" | "watch", "", "pods", "")
-    ) && (selector["requirements"].items().contains(&requirement)
+    ) && (selector.requirements().as_slice().contains(&requirement)
         || raw.is_ok_and(|raw| raw.demanded("spec.nodeName") == Some(node)))
 }
 

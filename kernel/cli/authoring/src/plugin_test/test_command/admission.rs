@@ -5,12 +5,37 @@ use super::{
     transcript::Transcript,
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use sampan_api::{Key, json::FieldValue, plugin::access::check_grant, views::UserInfo};
+use sampan_api::{
+    Key,
+    json::FieldValue,
+    plugin::access::check_grant,
+    views::{self, UserInfo},
+};
 use sampan_manifests::{doc::AnyObject, manifest::Files};
 use sampan_sandbox::Loaded;
 use sampan_worlds::admission::{AdmissionCall, AdmissionPlugin, Context, Operation, Request, Rule, rules};
 use serde_json::{Value, json};
 use std::sync::Arc;
+
+views::declare! {
+    /// The request of an AdmissionReview.
+    AdmissionRequest {
+        operation: &'a str;
+        resource: GroupResource<'a>;
+        subresource: &'a str = "subResource";
+        namespace: &'a str;
+        name: &'a str;
+        user_info: UserInfo<'a> = "userInfo";
+        dry_run: bool = "dryRun";
+        object: &'a Value;
+        old_object: &'a Value = "oldObject";
+    }
+
+    GroupResource {
+        group: &'a str;
+        resource: &'a str;
+    }
+}
 
 pub struct Cases(Vec<(Request, Context)>);
 
@@ -44,7 +69,7 @@ impl Cases {
         };
 
         let case = |given: &Value, resource: Option<&str>| {
-            let (mut request, attributes) = split(completed(given, resource)?)?;
+            let (mut request, attributes) = split(completed(AdmissionRequest::new(given), resource)?)?;
             let key = Key::new("namespaces", "", &request.namespace);
             let namespace = cluster.0.get(&key).or(objects.0.get(&key)).cloned();
             request.namespace_labels = namespace.iter().flat_map(|one| one.metadata.labels.clone()).collect();
@@ -123,8 +148,8 @@ fn matching<'a>(loaded: &'a Loaded, request: &'a Request) -> impl Iterator<Item 
 }
 
 /// Returns an AdmissionRequest with the fields that it lacks: they follow from its object.
-fn completed(given: &Value, resource: Option<&str>) -> Result<Value> {
-    let subject = [&given["object"], &given["oldObject"]]
+fn completed(given: AdmissionRequest<'_>, resource: Option<&str>) -> Result<Value> {
+    let subject = [given.object(), given.old_object()]
         .into_iter()
         .find(|one| one.is_object());
     let subject = AnyObject::new(subject.context("the request has neither an object nor an oldObject")?);
@@ -132,7 +157,7 @@ fn completed(given: &Value, resource: Option<&str>) -> Result<Value> {
     let kind = subject.kind();
 
     let resource = match resource {
-        None if given["resource"].is_null() => resource_of(api_version, kind)?.0,
+        None if !given.resource().is_set() => resource_of(api_version, kind)?.0,
         known => known.unwrap_or_default().to_owned(),
     };
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
@@ -145,7 +170,7 @@ fn completed(given: &Value, resource: Option<&str>) -> Result<Value> {
         "userInfo": {"username": "developer", "groups": ["system:authenticated"]},
     });
 
-    for (field, value) in given.entries().filter(|(_, value)| !value.is_null()) {
+    for (field, value) in given.json().entries().filter(|(_, value)| !value.is_null()) {
         request[field] = value.clone();
     }
 
@@ -165,7 +190,9 @@ fn completed(given: &Value, resource: Option<&str>) -> Result<Value> {
 fn split(mut whole: Value) -> Result<(Request, Arc<str>)> {
     let [object, old_object] =
         ["object", "oldObject"].map(|field| Some(whole.as_object_mut()?.remove(field)?.to_string()));
-    let operation = match whole["operation"].text() {
+    let given = AdmissionRequest::new(&whole);
+
+    let operation = match given.operation() {
         "CREATE" => Operation::Create,
         "UPDATE" => Operation::Update,
         "DELETE" => Operation::Delete,
@@ -173,24 +200,28 @@ fn split(mut whole: Value) -> Result<(Request, Arc<str>)> {
         other => bail!("\"{other}\" is not an operation: use CREATE, UPDATE, DELETE or CONNECT"),
     };
 
-    let named = &whole["resource"];
-    let resource = match named["group"].text() {
-        "" => named["resource"].text().to_owned(),
-        group => format!("{}.{group}", named["resource"].text()),
+    let named = given.resource();
+    let resource = match named.group() {
+        "" => named.resource().to_owned(),
+        group => format!("{}.{group}", named.resource()),
     };
-    let namespace = whole["namespace"].as_str().filter(|_| resource != "namespaces");
+    let namespace = if resource == "namespaces" {
+        ""
+    } else {
+        given.namespace()
+    };
 
-    let user = UserInfo::new(&whole["userInfo"]);
+    let user = given.user_info();
     let request = Request {
         operation,
         resource,
-        subresource: whole["subResource"].text().to_owned(),
-        namespace: namespace.unwrap_or_default().to_owned(),
-        name: whole["name"].text().to_owned(),
+        subresource: given.subresource().to_owned(),
+        namespace: namespace.to_owned(),
+        name: given.name().to_owned(),
         namespace_labels: Vec::new(),
         user: user.username().to_owned(),
         groups: user.groups().json().strings().map(str::to_owned).collect(),
-        dry_run: whole["dryRun"] == true,
+        dry_run: given.dry_run(),
         object,
         old_object,
     };
