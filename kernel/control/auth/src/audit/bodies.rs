@@ -1,5 +1,8 @@
 //! The objects of requests and responses in audit events. Credentials stay out, whatever the policy says.
-use super::policy::{AuditLevel, Detail};
+use super::{
+    event::{AuditEvent, ObjectRef},
+    policy::{AuditLevel, Detail},
+};
 use bytes::Bytes;
 use sampan_api::{
     json::FieldValue,
@@ -25,7 +28,7 @@ pub(super) enum Body {
 impl Bodies {
     /// Raises an event of the level `Metadata` to that of its rule.
     pub fn add_to(&self, event: &mut Value, detail: Detail) {
-        if has_credentials(&event["objectRef"]) {
+        if has_credentials(AuditEvent::new(event).object_ref()) {
             return;
         }
         event["level"] = format!("{:?}", detail.level).into();
@@ -44,9 +47,9 @@ impl Bodies {
     }
 }
 
-fn has_credentials(target: &Value) -> bool {
+fn has_credentials(target: ObjectRef<'_>) -> bool {
     matches!(
-        ["apiGroup", "resource", "subresource"].map(|field| target[field].text()),
+        [target.api_group(), target.resource(), target.subresource()],
         ["", "secrets", _]
             | ["", "serviceaccounts", "token"]
             | ["authentication.k8s.io", "tokenreviews", _]

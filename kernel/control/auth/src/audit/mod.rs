@@ -1,6 +1,7 @@
 //! The audit log: a line for each action that a call was checked for, as an Event of `audit.k8s.io/v1`. Without a
 //! [`Policy`] the level is `Metadata`, and allowed calls of servers and nodes are left out.
 mod bodies;
+mod event;
 mod file;
 mod policy;
 mod status;
@@ -12,6 +13,7 @@ pub use status::AuditStatus;
 use crate::{pki::Identity, random_id::random_id};
 use bodies::{Bodies, Body};
 use bytes::Bytes;
+use event::AuditEvent;
 use sampan_api::{rbac::Action, rpc};
 use serde_json::{Value, json};
 use std::{cell::RefCell, collections::BTreeMap, future::Future, net::IpAddr};
@@ -66,21 +68,7 @@ fn cut(text: &str) -> &str {
 /// Notes a decision for the current call, if there is an audit log. `name` is that of the object.
 pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce() -> String) {
     let _ = NOTES.try_with(|notes| {
-        let (verb, target) = match action {
-            Action::Path { verb, path } => (*verb, cut(path).into()),
-            Action::Resource(on) => {
-                let fields = [
-                    ("apiGroup", on.group),
-                    ("resource", on.resource),
-                    ("subresource", on.subresource),
-                    ("namespace", on.namespace),
-                    ("name", name),
-                ];
-                let fields = fields.into_iter().filter(|(_, text)| !text.is_empty());
-                (on.verb, fields.map(|(field, text)| (field, cut(text))).collect())
-            }
-        };
-
+        let (verb, target) = verb_and_target(action, name);
         let check = Check {
             verb: verb.to_owned(),
             target,
@@ -104,6 +92,24 @@ pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce(
             ));
         }
     });
+}
+
+/// Returns the verb of an action, and its `objectRef` or the path of its URL.
+fn verb_and_target<'a>(action: &Action<'a>, name: &str) -> (&'a str, Value) {
+    match action {
+        Action::Path { verb, path } => (*verb, cut(path).into()),
+        Action::Resource(on) => {
+            let fields = [
+                ("apiGroup", on.group),
+                ("resource", on.resource),
+                ("subresource", on.subresource),
+                ("namespace", on.namespace),
+                ("name", name),
+            ];
+            let fields = fields.into_iter().filter(|(_, text)| !text.is_empty());
+            (on.verb, fields.map(|(field, text)| (field, cut(text))).collect())
+        }
+    }
 }
 
 /// Notes the object or the patch of the write that the current call checks next.
@@ -220,11 +226,12 @@ impl<'a> Recording<'a> {
 
     /// Writes a line, and for a session that has begun also the line of its start, which detectors such as Falco look for.
     fn write_stages(&self, mut event: Value, logs_start: bool) {
-        let is_of_session = matches!(event["objectRef"]["subresource"].as_str(), Some("exec" | "attach"));
+        let is_of_session = matches!(AuditEvent::new(&event).object_ref().subresource(), "exec" | "attach");
         if let Some(url) = self.notes.session.as_deref().filter(|_| is_of_session) {
             if logs_start && self.code == Code::Ok {
                 let mut start = event.clone();
-                (start["stage"], start["requestURI"]) = ("ResponseStarted".into(), url.into());
+                start["stage"] = "ResponseStarted".into();
+                start["requestURI"] = url.into();
                 start["responseStatus"]["code"] = 101.into();
                 self.log.write(&start);
             }
@@ -248,11 +255,13 @@ impl<'a> Recording<'a> {
             event["impersonatedUser"] = other.user_info();
         }
         if let Some(check) = check {
-            event[if check.target.is_string() {
+            let field = if check.target.is_string() {
                 "requestURI"
             } else {
                 "objectRef"
-            }] = check.target.clone();
+            };
+            event[field] = check.target.clone();
+
             let decision = if check.allowed { "allow" } else { "forbid" };
             event["annotations"] =
                 json!({"authorization.k8s.io/decision": decision, "authorization.k8s.io/reason": check.reason});

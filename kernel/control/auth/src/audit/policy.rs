@@ -1,6 +1,6 @@
 //! The Policy of `audit.k8s.io/v1`: the first rule that matches an action says how much of it is logged.
+use super::event::ObjectRef;
 use crate::pki::Identity;
-use sampan_api::json::FieldValue;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -212,24 +212,26 @@ impl Rule {
             };
             return !self.is_about_resources() && any_of(&self.urls, matches);
         }
+
+        let target = ObjectRef::new(target);
         self.urls.is_empty()
-            && any_of(&self.namespaces, |namespace| namespace == target["namespace"].text())
+            && any_of(&self.namespaces, |namespace| namespace == target.namespace())
             && any_of(&self.resources, |of| of.matches(target))
     }
 }
 
 impl GroupResources {
-    fn matches(&self, target: &Value) -> bool {
-        let resource = target["resource"].text();
-        let subresource = target["subresource"].text();
+    fn matches(&self, target: ObjectRef<'_>) -> bool {
+        let resource = target.resource();
+        let subresource = target.subresource();
         let fits = |pattern: &str, name: &str| pattern == "*" || pattern == name;
         let names_it = |pattern: &String| match pattern.split_once('/') {
             Some((first, second)) => fits(first, resource) && fits(second, subresource),
             None => pattern == "*" || (pattern == resource && subresource.is_empty()),
         };
-        fits(&self.group, target["apiGroup"].text())
+        fits(&self.group, target.api_group())
             && any_of(&self.resources, names_it)
-            && any_of(&self.resource_names, |name| name == target["name"].text())
+            && any_of(&self.resource_names, |name| name == target.name())
     }
 }
 

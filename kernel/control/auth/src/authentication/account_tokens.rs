@@ -4,7 +4,7 @@
 //! the signed text of a token is base64, and can therefore never be read as a certificate.
 use super::{
     external_signer::ExternalSigner,
-    jwt::{self, Jwt, TokenError},
+    jwt::{self, Jwt, TokenError, WebKey},
     oidc::has_signed,
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 use futures::FutureExt;
 use parking_lot::Mutex;
 use ring::{rand::SystemRandom, signature::EcdsaKeyPair};
-use sampan_api::{ApiError, Key, Object, Revision, json::FieldValue, service_account};
+use sampan_api::{ApiError, Key, Object, Revision, service_account, views};
 use sampan_replica::clock;
 use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
@@ -35,6 +35,26 @@ const MAX_VERIFIED: usize = 8192;
 
 /// Prefix of the keys in `extra`.
 const EXTRA: &str = "authentication.kubernetes.io/";
+
+views::declare! {
+    /// The claim [`OBJECTS`].
+    ObjectsClaim {
+        namespace: &'a str;
+        account: NamedObject<'a> = "serviceaccount";
+    }
+
+    NamedObject {
+        name: &'a str;
+        uid: &'a str;
+    }
+}
+
+impl<'a> ObjectsClaim<'a> {
+    /// Returns the object of a kind in lower case. A null names one that does not exist, so that it cannot unbind a token.
+    fn named(self, kind: &str) -> Option<NamedObject<'a>> {
+        self.json().get(kind).map(NamedObject::new)
+    }
+}
 
 /// The names under which others know the cluster's tokens, and their signer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -149,7 +169,7 @@ impl AccountTokens {
     /// Returns whether a token names the key that signs now.
     pub fn has_current_key(&self, token: &str, state: &Snapshot) -> bool {
         let both = Jwt::parse(token).ok().zip(self.keys(state).ok());
-        both.is_some_and(|(token, keys)| token.header["kid"] == keys.public.signing.id)
+        both.is_some_and(|(token, keys)| token.header().key_id() == Some(keys.public.signing.id.as_str()))
     }
 
     /// Returns the key set, or else the document of OpenID Connect Discovery, with its path in the Kubernetes API.
@@ -168,7 +188,7 @@ impl AccountTokens {
             return (KEYS, set);
         }
 
-        let algorithms = published.signing_keys().filter_map(|key| key["alg"].as_str());
+        let algorithms = published.signing_keys().filter_map(|key| WebKey::new(key).algorithm());
         let algorithms = BTreeSet::from_iter(algorithms.chain(["ES256"]));
         let below_issuer = || format!("{}{KEYS}", self.issuer().trim_end_matches('/'));
         let jwks_uri = self.config.jwks_uri.clone().unwrap_or_else(below_issuer);
@@ -241,7 +261,7 @@ impl AccountTokens {
             return Ok(());
         }
         key()
-            .and_then(|key| has_signed(&key, token))
+            .and_then(|key| has_signed(WebKey::new(&key), token))
             .ok_or(TokenError::Signature)?;
         let mut verified = self.verified.lock();
         if verified.len() == MAX_VERIFIED {
@@ -254,7 +274,8 @@ impl AccountTokens {
     /// Returns the user of a token, whatever its audience. `now` is in milliseconds since the Unix epoch.
     pub fn verify(&self, token: &Jwt, state: &Snapshot, now: u64) -> Result<Identity, TokenError> {
         let keys = self.keys(state).map_err(|_| TokenError::Signature)?;
-        let key = keys.public.accepted(now).find(|key| token.header["kid"] == key.id);
+        let key_id = token.header().key_id();
+        let key = keys.public.accepted(now).find(|key| key_id == Some(key.id.as_str()));
         if let Some(key) = key {
             self.check_signature(token, || web_key(key))?;
         } else {
@@ -264,26 +285,26 @@ impl AccountTokens {
         }
         token.check_times((now / 1000).cast_signed())?;
 
-        let objects = &token.claims[OBJECTS];
+        let objects = ObjectsClaim::new(&token.claims[OBJECTS]);
         let validity = Validity {
             expires: token.expires(),
             objects: bound_objects(objects, state, now)?,
             key: key.map(|key| key.id.clone()),
         };
 
-        let user = token.claims["sub"].text().to_owned();
+        let user = token.registered_claims().subject().to_owned();
         Ok(Identity {
-            uid: objects["serviceaccount"]["uid"].text().to_owned(),
-            extra: extra_of(token),
+            uid: objects.account().uid().to_owned(),
+            extra: extra_of(token, objects),
             token: Some(Arc::new(validity)),
-            ..Identity::new(user, groups_in(objects["namespace"].text()))
+            ..Identity::new(user, groups_in(objects.namespace()))
         })
     }
 }
 
 /// Returns the objects in the claim [`OBJECTS`] with which a token ends. Fails if one of them has ended.
-fn bound_objects(objects: &Value, state: &Snapshot, now: u64) -> Result<Vec<BoundObject>, TokenError> {
-    let namespace = objects["namespace"].text();
+fn bound_objects(objects: ObjectsClaim<'_>, state: &Snapshot, now: u64) -> Result<Vec<BoundObject>, TokenError> {
+    let namespace = objects.namespace();
     let mut bound = Vec::new();
     for (claim, resource, namespace) in [
         ("serviceaccount", service_account::RESOURCE, namespace),
@@ -292,15 +313,15 @@ fn bound_objects(objects: &Value, state: &Snapshot, now: u64) -> Result<Vec<Boun
         ("node", "nodes", ""),
     ] {
         // In the token of a pod, the claim `node` is informational: the token is not bound to the node.
-        let binds = claim != "node" || objects.get("pod").is_none();
-        let Some(named) = objects.get(claim).filter(|_| binds) else {
+        let binds = claim != "node" || objects.named("pod").is_none();
+        let Some(named) = objects.named(claim).filter(|_| binds) else {
             continue;
         };
 
         let object = BoundObject {
             claim,
-            key: Key::new(resource, namespace, named["name"].text()),
-            uid: named["uid"].text().to_owned(),
+            key: Key::new(resource, namespace, named.name()),
+            uid: named.uid().to_owned(),
         };
         if object.end(state) <= now {
             return Err(TokenError::Gone(claim));
@@ -311,16 +332,16 @@ fn bound_objects(objects: &Value, state: &Snapshot, now: u64) -> Result<Vec<Boun
 }
 
 /// Returns the `extra` of a token's user: the id of the token, and its pod and node.
-fn extra_of(token: &Jwt) -> BTreeMap<String, Vec<String>> {
-    let id = format!("JTI={}", token.claims["jti"].text());
+fn extra_of(token: &Jwt, objects: ObjectsClaim<'_>) -> BTreeMap<String, Vec<String>> {
+    let id = format!("JTI={}", token.registered_claims().id());
     let mut extra = BTreeMap::from([(format!("{EXTRA}credential-id"), vec![id])]);
 
     for claim in ["pod", "node"] {
-        let Some(named) = token.claims[OBJECTS].get(claim) else {
+        let Some(named) = objects.named(claim) else {
             continue;
         };
-        for field in ["name", "uid"] {
-            extra.insert(format!("{EXTRA}{claim}-{field}"), vec![named[field].text().to_owned()]);
+        for (field, value) in [("name", named.name()), ("uid", named.uid())] {
+            extra.insert(format!("{EXTRA}{claim}-{field}"), vec![value.to_owned()]);
         }
     }
     extra

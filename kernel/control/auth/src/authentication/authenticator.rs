@@ -136,20 +136,10 @@ impl Authenticator {
             audiences.to_vec()
         };
 
-        let who = if self.accounts.is_own(token.claims["iss"].as_str().unwrap_or_default()) {
+        let issuer = token.registered_claims().issuer().unwrap_or_default();
+        let who = if self.accounts.is_own(issuer) {
             audiences.retain(|wanted| token.texts("aud").any(|audience| audience == wanted));
-            let verify = || self.accounts.verify(&token, &self.replica.snapshot(), now);
-            let mut verified = verify();
-            if let (Err(TokenError::UnknownKey), Some(signer)) = (&verified, &self.accounts.external)
-                && signer.refresh().boxed().await.is_ok()
-            {
-                verified = verify();
-            }
-            match verified {
-                // Another server has issued it for an object, or with a key, that this one does not have yet.
-                Err(TokenError::Gone(_) | TokenError::UnknownKey) if self.replica.barrier().await.is_ok() => verify(),
-                verified => verified,
-            }
+            self.verify_account(&token, now).await
         } else {
             audiences.retain(|wanted| self.accounts.is_own(wanted));
             let providers = self.oidc.lock().clone();
@@ -173,6 +163,23 @@ impl Authenticator {
             parsed.insert(text.to_owned(), token);
         }
         Ok((who, audiences))
+    }
+
+    /// Verifies the token of a ServiceAccount. Catches up with the signer and the leader before it refuses an unknown one.
+    async fn verify_account(&self, token: &Jwt, now: u64) -> Result<Identity, TokenError> {
+        let verify = || self.accounts.verify(token, &self.replica.snapshot(), now);
+        let mut verified = verify();
+        if let (Err(TokenError::UnknownKey), Some(signer)) = (&verified, &self.accounts.external)
+            && signer.refresh().boxed().await.is_ok()
+        {
+            verified = verify();
+        }
+
+        match verified {
+            // Another server has issued it for an object, or with a key, that this one does not have yet.
+            Err(TokenError::Gone(_) | TokenError::UnknownKey) if self.replica.barrier().await.is_ok() => verify(),
+            verified => verified,
+        }
     }
 
     /// Returns the user of the header `authorization`.

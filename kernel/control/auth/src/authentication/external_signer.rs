@@ -3,7 +3,7 @@
 pub mod messages;
 
 use super::{
-    jwt::{self, Jwt},
+    jwt::{self, Jwt, WebKey},
     oidc::has_signed,
 };
 use messages::{KeysResponse, MetadataResponse, SignRequest, SignResponse};
@@ -55,7 +55,7 @@ impl Published {
         self.keys
             .iter()
             .map(|(key, _)| key)
-            .find(|key| key["kid"] == token.header["kid"])
+            .find(|key| WebKey::new(key).id() == token.header().key_id())
     }
 }
 
@@ -172,18 +172,22 @@ impl ExternalSigner {
         let claims = jwt::encode(payload.to_string());
         let SignResponse { header, signature } = self.call("Sign", SignRequest { claims: claims.clone() }).await?;
         let text = format!("{header}.{claims}.{signature}");
-        let is_plain =
-            |token: &Jwt| token.header == json!({"alg": token.header["alg"], "kid": token.header["kid"], "typ": "JWT"});
+
+        let is_plain = |token: &Jwt| {
+            let header = token.header();
+            *header.json() == json!({"alg": header.algorithm(), "kid": header.key_id(), "typ": "JWT"})
+        };
         let token = Jwt::parse(&text).ok().filter(is_plain);
         let token =
             token.ok_or_else(|| self.failure("must send a header of alg, kid and the typ JWT, in base64url"))?;
+
         if self.published().key_of(&token).is_none() {
             self.refresh().await?;
         }
         if !self
             .published()
             .signing_keys()
-            .any(|key| has_signed(key, &token).is_some())
+            .any(|key| has_signed(WebKey::new(key), &token).is_some())
         {
             return Err(self.failure("has not signed with a key that it publishes for the discovery"));
         }

@@ -1,5 +1,6 @@
 //! JSON Web Tokens in their compact form (RFC 7519, RFC 7515): splits one into its parts, and checks the registered claims.
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use sampan_api::views;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -36,6 +37,30 @@ pub enum TokenError {
     NoKeys,
 }
 
+// A view reads null as absent. Where a null must be refused, as in `exp`, `nbf` and `crit`, the field is read by its name.
+views::declare! {
+    Header {
+        algorithm: Option<&'a str> = "alg";
+        key_id: Option<&'a str> = "kid";
+    }
+
+    RegisteredClaims {
+        issuer: Option<&'a str> = "iss";
+        subject: &'a str = "sub";
+        id: &'a str = "jti";
+    }
+
+    /// A JSON Web Key (RFC 7517). Its numbers are in base64url.
+    WebKey {
+        algorithm: Option<&'a str> = "alg";
+        id: Option<&'a str> = "kid";
+        modulus: Option<&'a str> = "n";
+        exponent: Option<&'a str> = "e";
+        x: Option<&'a str>;
+        y: Option<&'a str>;
+    }
+}
+
 /// A token whose signature is not verified yet.
 pub struct Jwt {
     pub header: Value,
@@ -63,6 +88,14 @@ impl Jwt {
             })
         };
         parsed().ok_or(TokenError::Malformed)
+    }
+
+    pub fn header(&self) -> Header<'_> {
+        Header::new(&self.header)
+    }
+
+    pub fn registered_claims(&self) -> RegisteredClaims<'_> {
+        RegisteredClaims::new(&self.claims)
     }
 
     /// Checks `exp` and `nbf`, as far as the token has them. `now` is in seconds since the Unix epoch.
@@ -100,7 +133,8 @@ impl Jwt {
 pub fn elliptic_key(id: &str, point: &[u8]) -> Option<Value> {
     // An uncompressed point is the byte 4, then both coordinates.
     let coordinates = point.strip_prefix(&[4]).filter(|rest| matches!(rest.len(), 64 | 96))?;
-    let ((x, y), bits) = (coordinates.split_at(coordinates.len() / 2), coordinates.len() * 4);
+    let (x, y) = coordinates.split_at(coordinates.len() / 2);
+    let bits = coordinates.len() * 4;
     let curve = format!("P-{bits}");
     let algorithm = format!("ES{bits}");
     Some(json!({"use": "sig", "kty": "EC", "crv": curve, "alg": algorithm, "kid": id, "x": encode(x), "y": encode(y)}))

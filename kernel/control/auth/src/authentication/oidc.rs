@@ -48,7 +48,7 @@ impl Oidc {
     }
 
     pub fn has_issued(&self, token: &Jwt) -> bool {
-        token.claims["iss"] == self.config.issuer_url
+        token.registered_claims().issuer() == Some(self.config.issuer_url.as_str())
     }
 
     /// Returns the user of a token. `now` is in seconds since the Unix epoch.
@@ -65,10 +65,12 @@ impl Oidc {
     async fn user(&self, token: &Jwt, now: i64) -> Result<Identity, TokenError> {
         let config = &self.config;
         let claims = &token.claims;
-        if !config.algorithms.iter().any(|name| token.header["alg"] == *name) {
+        let algorithm = token.header().algorithm();
+        if !config.algorithms.iter().any(|name| algorithm == Some(name.as_str())) {
             return Err(TokenError::Signature);
         }
         self.keys.verify(token).await?;
+
         claims.get("exp").ok_or_else(|| TokenError::Claim("exp".to_owned()))?;
         token.check_times(now)?;
         if !token
@@ -77,6 +79,7 @@ impl Oidc {
         {
             return Err(TokenError::Audience);
         }
+
         Ok(Identity {
             token: Some(Arc::new(Validity {
                 key: None,

@@ -4,14 +4,34 @@
 use sampan_api::{
     Key, Object, Selection,
     ingress_references::{self, Content, GATEWAY_GROUP, GATEWAYS, LISTENER_SETS},
-    json::FieldValue,
-    views::Secret,
+    views::{self, List, Secret},
 };
 use sampan_state::Snapshot;
 use serde_json::Value;
 
 const GRANTS: &str = "referencegrants.gateway.networking.k8s.io";
 const TLS: &str = "kubernetes.io/tls";
+
+views::declare! {
+    ReferenceGrantSpec {
+        referrers: List<'a, ReferenceGrantFrom<'a>> = "from";
+        targets: List<'a, ReferenceGrantTo<'a>> = "to";
+    }
+
+    ReferenceGrantFrom {
+        group: &'a str;
+        kind: &'a str;
+        namespace: &'a str;
+    }
+
+    ReferenceGrantTo {
+        /// Only an empty text is the core group.
+        group: Option<&'a str>;
+        kind: &'a str;
+        /// JSON, since a name of the wrong type must not cover all objects, as an absent one does.
+        name: &'a Value;
+    }
+}
 
 /// Returns whether an object that may refer to a Secret or a ConfigMap does so.
 pub fn allows(key: &Key, state: &Snapshot) -> bool {
@@ -57,28 +77,28 @@ fn granted(key: &Key, state: &Snapshot) -> Vec<Selection> {
     } else {
         "ConfigMap"
     };
-    let covers = |to: &Value| covers(to, kind, &key.name);
-    let referrers = |from: &Value| {
-        let resource = match (from["group"].text(), from["kind"].text()) {
+    let covers = |to: ReferenceGrantTo<'_>| covers(to, kind, &key.name);
+    let referrers = |from: ReferenceGrantFrom<'_>| {
+        let resource = match (from.group(), from.kind()) {
             (GATEWAY_GROUP, "Gateway") => GATEWAYS,
             (GATEWAY_GROUP, "ListenerSet") => LISTENER_SETS,
             _ => return None,
         };
-        let namespace = from["namespace"].as_str().filter(|name| !name.is_empty())?;
+        let namespace = Some(from.namespace()).filter(|name| !name.is_empty())?;
         Some(Selection::within(resource, namespace))
     };
 
     let grants = Selection::within(GRANTS, &key.namespace);
     let specs = state.list(&grants).map(|(_, grant)| grant.field_value("spec"));
-    let covering = specs.filter(|spec| spec["to"].items().iter().any(covers));
+    let covering = specs.filter(|spec| ReferenceGrantSpec::new(spec).targets().iter().any(covers));
     covering
-        .flat_map(|spec| Vec::from_iter(spec["from"].items().iter().filter_map(referrers)))
+        .flat_map(|spec| Vec::from_iter(ReferenceGrantSpec::new(&spec).referrers().iter().filter_map(referrers)))
         .collect()
 }
 
 /// Returns whether an item of a ReferenceGrant's `to` covers an object. One without a name covers all of its kind.
-fn covers(to: &Value, kind: &str, name: &str) -> bool {
-    to["group"] == "" && to["kind"] == kind && (to["name"].is_null() || to["name"] == name)
+fn covers(to: ReferenceGrantTo<'_>, kind: &str, name: &str) -> bool {
+    to.group() == Some("") && to.kind() == kind && (to.name().is_null() || to.name() == name)
 }
 
 #[cfg(test)]
@@ -92,7 +112,10 @@ mod tests {
         let has_passwords = |of: Value| has(&Object::default().with_field("type", &of), Content::Passwords);
         assert!(has_passwords(Value::Null) && has_passwords(json!("")) && !has_passwords(json!(["other"])));
 
-        let is_covered = |name: Value| covers(&json!({"group": "", "kind": "Secret", "name": name}), "Secret", "a");
+        let is_covered = |name: Value| {
+            let to = json!({"group": "", "kind": "Secret", "name": name});
+            covers(ReferenceGrantTo::new(&to), "Secret", "a")
+        };
         assert!(is_covered(Value::Null) && is_covered(json!("a")) && !is_covered(json!(["b"])));
     }
 }

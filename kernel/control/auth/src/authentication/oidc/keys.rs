@@ -1,6 +1,6 @@
 //! Fetches the public keys of an OpenID Connect provider by its discovery document, and verifies signatures with them.
 use crate::authentication::{
-    jwt::{self, Jwt, TokenError},
+    jwt::{self, Jwt, TokenError, WebKey},
     metrics,
 };
 use parking_lot::RwLock;
@@ -78,7 +78,7 @@ impl IssuerKeys {
         // The provider may have a new key.
         for max_age in [MAX_AGE, RETRY_DELAY] {
             let keys = self.keys(max_age).await;
-            if keys.iter().any(|key| has_signed(key, token).is_some()) {
+            if keys.iter().any(|key| has_signed(WebKey::new(key), token).is_some()) {
                 return Ok(());
             }
         }
@@ -136,13 +136,9 @@ impl IssuerKeys {
         if document["issuer"] != self.issuer {
             return Err(format!("{url} names the issuer {}", document["issuer"]).into());
         }
-        let set = get(
-            &tls,
-            document["jwks_uri"]
-                .as_str()
-                .ok_or("the discovery document has no jwks_uri")?,
-        )
-        .await?;
+
+        let keys_url = document["jwks_uri"].as_str();
+        let set = get(&tls, keys_url.ok_or("the discovery document has no jwks_uri")?).await?;
         let keys = set["keys"].as_array().ok_or("the key set has no list of keys")?;
         Ok(keys.iter().take(MAX_KEYS).cloned().collect())
     }
@@ -179,34 +175,43 @@ async fn get(tls: &Arc<ClientConfig>, url: &str) -> Result<Value, FetchError> {
     serde_json::from_slice(&json).map_err(|error| cut_off.map_or_else(|| error.into(), FetchError::from))
 }
 
-/// Returns `Some` if a JSON Web Key has made a token's signature.
-pub fn has_signed(key: &Value, token: &Jwt) -> Option<()> {
-    let differs = |field: &str| {
-        key.get(field)
-            .zip(token.header.get(field))
-            .is_some_and(|(own, its)| own != its)
+/// Returns false if a key is not for signatures, or has another id or algorithm than the token. A field that is null or of the
+/// wrong type counts as present.
+fn is_meant_for(key: WebKey<'_>, token: &Jwt) -> bool {
+    let key = key.json();
+    let agrees = |field: &str| {
+        let both = key.get(field).zip(token.header.get(field));
+        both.is_none_or(|(own, its)| own == its)
     };
-    if differs("kid") || differs("alg") || key.get("use").is_some_and(|purpose| purpose != "sig") {
+    agrees("kid") && agrees("alg") && key.get("use").is_none_or(|purpose| purpose == "sig")
+}
+
+/// Returns `Some` if a JSON Web Key has made a token's signature.
+pub fn has_signed(key: WebKey<'_>, token: &Jwt) -> Option<()> {
+    if !is_meant_for(key, token) {
         return None;
     }
 
     let signed = token.signed.as_bytes();
-    let part = |name: &str| jwt::decode(key[name].as_str()?);
     let rsa = |parameters: &signature::RsaParameters| {
         // Some providers write the modulus with a sign byte.
-        let n: Vec<u8> = part("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
-        RsaPublicKeyComponents { n, e: part("e")? }
+        let n: Vec<u8> = jwt::decode(key.modulus()?)?
+            .into_iter()
+            .skip_while(|byte| *byte == 0)
+            .collect();
+        let e = jwt::decode(key.exponent()?)?;
+        RsaPublicKeyComponents { n, e }
             .verify(parameters, signed, &token.signature)
             .ok()
     };
     let ecdsa = |algorithm: &'static signature::EcdsaVerificationAlgorithm| {
-        let point = [vec![4], part("x")?, part("y")?].concat();
+        let point = [vec![4], jwt::decode(key.x()?)?, jwt::decode(key.y()?)?].concat();
         UnparsedPublicKey::new(algorithm, point)
             .verify(signed, &token.signature)
             .ok()
     };
 
-    match token.header["alg"].as_str()? {
+    match token.header().algorithm()? {
         "RS256" => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
         "RS384" => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
         "RS512" => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
