@@ -5,6 +5,7 @@ use crate::{
     inventory::{self, Inventory, Version},
 };
 use gatekeeper_rego::{Program, Spec, budget};
+use sampan_sdk::views::{self, Map};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -30,6 +31,32 @@ struct Metadata {
 struct Annotations {
     #[serde(rename = "metadata.gatekeeper.sh/requires-sync-data")]
     sync_data: Option<String>,
+}
+
+// The definition of the template's constraints, which is read only when the template is written.
+views::declare! {
+    ConstraintDefinition {
+        names: Names<'a>;
+        validation: Validation<'a>;
+    }
+
+    Names {
+        kind: &'a str;
+    }
+
+    Validation {
+        is_legacy: bool = "legacySchema";
+        schema: SchemaNode<'a> = "openAPIV3Schema";
+    }
+
+    SchemaNode {
+        r#type: &'a Value = "type";
+        properties: Map<'a, &'a Value>;
+        items: &'a Value;
+        additional_properties: &'a Value = "additionalProperties";
+        preserves_unknown_fields: bool = "x-kubernetes-preserve-unknown-fields";
+        is_int_or_string: bool = "x-kubernetes-int-or-string";
+    }
 }
 
 impl Template {
@@ -64,20 +91,9 @@ impl Template {
 
 /// Checks a template that is written, and returns warnings.
 pub fn check(json: &str) -> Result<Vec<String>, String> {
-    let (template, whole): (Template, Value) = (parse(json)?, parse(json)?);
-    let definition = &whole["spec"]["crd"]["spec"];
-    let kind = definition["names"]["kind"].as_str().unwrap_or_default();
-    if !template.defines(kind) {
-        return Err(format!("metadata.name must be the kind {kind:?} in lower case"));
-    }
-
-    let validation = &definition["validation"];
-    if validation["legacySchema"] != true {
-        check_types(
-            &validation["openAPIV3Schema"],
-            "spec.crd.spec.validation.openAPIV3Schema",
-        )?;
-    }
+    let template: Template = parse(json)?;
+    let whole: Value = parse(json)?;
+    check_definition(&template, ConstraintDefinition::new(&whole["spec"]["crd"]["spec"]))?;
 
     let source = template.spec.source()?;
     let mut warnings = Vec::new();
@@ -105,22 +121,37 @@ pub fn check(json: &str) -> Result<Vec<String>, String> {
     Ok(warnings)
 }
 
-/// Refuses the usual mistake in a schema. The server finds the others when the controller writes the definition.
-fn check_types(schema: &Value, path: &str) -> Result<(), String> {
-    if !schema.is_object() {
+fn check_definition(template: &Template, definition: ConstraintDefinition<'_>) -> Result<(), String> {
+    let kind = definition.names().kind();
+    if !template.defines(kind) {
+        return Err(format!("metadata.name must be the kind {kind:?} in lower case"));
+    }
+
+    let validation = definition.validation();
+    if validation.is_legacy() {
         return Ok(());
     }
-    let is_untyped =
-        schema["x-kubernetes-preserve-unknown-fields"] == true || schema["x-kubernetes-int-or-string"] == true;
-    if schema["type"].is_null() && !is_untyped {
+    check_types(validation.schema(), "spec.crd.spec.validation.openAPIV3Schema")
+}
+
+/// Refuses the usual mistake in a schema. The server finds the others when the controller writes the definition.
+fn check_types(schema: SchemaNode<'_>, path: &str) -> Result<(), String> {
+    if !schema.json().is_object() {
+        return Ok(());
+    }
+
+    let is_untyped = schema.preserves_unknown_fields() || schema.is_int_or_string();
+    if schema.r#type().is_null() && !is_untyped {
         return Err(format!("{path}.type is missing: add it, or set legacySchema to true"));
     }
-    if schema["type"] == "array" && !schema["items"].is_object() {
+    if schema.r#type() == "array" && !schema.items().is_object() {
         return Err(format!("{path}.items must be a schema, such as {{type: string}}"));
     }
-    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
-        check_types(field, &format!("{path}.properties.{name}"))?;
+
+    let check_nested = |nested, key: &str| check_types(SchemaNode::new(nested), &format!("{path}.{key}"));
+    for (name, field) in schema.properties().iter() {
+        check_nested(field, &format!("properties.{name}"))?;
     }
-    let mut nested = ["items", "additionalProperties"].into_iter();
-    nested.try_for_each(|key| check_types(&schema[key], &format!("{path}.{key}")))
+    check_nested(schema.items(), "items")?;
+    check_nested(schema.additional_properties(), "additionalProperties")
 }

@@ -1,6 +1,7 @@
 //! Gives each of Gatekeeper's ConstraintTemplates the CustomResourceDefinition of its Constraints. The template owns it, so its
 //! deletion removes the definition and the constraints. A stored template whose Rego would be refused now gets a condition.
 mod schema;
+mod template;
 
 use gatekeeper_rego::{Program, Spec};
 use sampan_sdk::{
@@ -10,6 +11,7 @@ use sampan_sdk::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
+use template::{TemplateSpec, TemplateStatus};
 
 const TEMPLATES: &str = "constrainttemplates.templates.gatekeeper.sh";
 const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
@@ -51,13 +53,11 @@ impl Controller for Templates {
 
         let name = format!("{}.{GROUP}", template.name());
         let mut wanted = definition(&name, &template);
-        let returns_at = template.status()["recreateAt"]
-            .as_str()
-            .and_then(time::parse)
-            .unwrap_or_default();
+        let recorded = TemplateStatus::new(template.status());
+        let returns_at = recorded.recreate_at().and_then(time::parse).unwrap_or_default();
 
         match snapshot.get(&Key::new(DEFINITIONS, "", &name)) {
-            None if template.status()["created"] == true => {
+            None if recorded.is_created() => {
                 plan.patch_status(
                     &template,
                     json!({"created": false, "recreateAt": time::format(now_ms + ABSENCE_MS)}),
@@ -87,8 +87,8 @@ impl Controller for Templates {
 sampan_sdk::export_controller!(Templates);
 
 fn definition(name: &str, template: &Object) -> Value {
-    let given = &template.spec()["crd"]["spec"];
-    let schema = schema::constraint(&given["validation"]);
+    let given = TemplateSpec::new(template.spec()).crd().spec();
+    let schema = schema::constraint(given.validation());
     let version = |name: &str| {
         json!({
             "name": name, "served": true, "storage": name == "v1beta1",
@@ -111,7 +111,7 @@ fn definition(name: &str, template: &Object) -> Value {
         "spec": {
             "group": GROUP, "scope": "Cluster",
             "names": {
-                "kind": given["names"]["kind"], "shortNames": given["names"]["shortNames"],
+                "kind": given.names().kind(), "shortNames": given.names().short_names(),
                 "plural": template.name(), "singular": template.name(), "categories": ["constraint", "constraints"],
             },
             "versions": [version("v1beta1"), version("v1alpha1")],

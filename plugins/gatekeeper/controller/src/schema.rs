@@ -1,4 +1,5 @@
 //! The schema of a template's Constraints. With it the server checks them, and fills in the defaults of their parameters.
+use crate::template::Validation;
 use serde_json::{Value, json};
 
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
@@ -6,8 +7,7 @@ const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 /// An empty status would read as "no violations".
 const NO_VIOLATIONS: &str = "violations are not listed here: run `sampan plugin audit gatekeeper`";
 
-/// `validation` is `spec.crd.spec.validation` of the template.
-pub fn constraint(validation: &Value) -> Value {
+pub fn constraint(validation: Validation<'_>) -> Value {
     let points = one_of(&[
         "validation.gatekeeper.sh",
         "audit.gatekeeper.sh",
@@ -27,8 +27,8 @@ pub fn constraint(validation: &Value) -> Value {
         "scopedEnforcementActions": list(&scoped),
     });
 
-    let mut parameters = validation["openAPIV3Schema"].clone();
-    if validation["legacySchema"] == true {
+    let mut parameters = validation.schema().clone();
+    if validation.is_legacy() {
         make_structural(&mut parameters);
     }
     if !parameters.is_null() {
