@@ -19,6 +19,26 @@ pub use templates::worlds;
 /// The path of a file, and its text.
 type ProjectFile = (String, String);
 
+/// Crates of the SDK, and names that a library cannot have.
+const RESERVED_NAMES: &[&str] = &[
+    "sampan-sdk",
+    "cluster-model",
+    "ingress-model",
+    "label-selector",
+    "object-views",
+    "pod-model",
+    "resource-name",
+    "scheduler-harness",
+    "serde",
+    "serde-json",
+    "base64",
+    "wstd",
+    "test",
+    "std",
+    "core",
+    "alloc",
+];
+
 const RUST_OUTPUT: &str = "target/wasm32-unknown-unknown/release/";
 
 #[derive(Debug, Args)]
@@ -118,28 +138,7 @@ fn check_name(name: &str, of: &str) -> Result<()> {
         "invalid {of} name \"{name}\": must be at most 63 lower-case letters, digits and '-', starting with a letter"
     );
 
-    // Crates of the SDK, and names that a library cannot have.
-    if [
-        "sampan-sdk",
-        "cluster-model",
-        "ingress-model",
-        "label-selector",
-        "object-views",
-        "pod-model",
-        "resource-name",
-        "scheduler-harness",
-        "serde",
-        "serde-json",
-        "base64",
-        "wstd",
-        "test",
-        "std",
-        "core",
-        "alloc",
-    ]
-    .contains(&name)
-        || name.starts_with("world-")
-    {
+    if RESERVED_NAMES.contains(&name) || name.starts_with("world-") {
         bail!("\"{name}\" is a reserved name: choose another");
     }
     Ok(())

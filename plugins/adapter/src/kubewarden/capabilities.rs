@@ -108,16 +108,19 @@ fn read(operation: &str, payload: &Value) -> Result<String, String> {
                 r#"{{"apiVersion":{version},"kind":{list},"metadata":{{}},"items":[{items}]}}"#
             ))
         }
-        "can_i" => {
-            let review = &payload["subject_access_review"];
-            let mut attributes = review["resource_attributes"].as_object().cloned().unwrap_or_default();
-            attributes.retain(|_, value| !value.is_null());
-            let groups = review["groups"].as_array().cloned().unwrap_or_default();
-            let spec = json!({"user": review["user"], "groups": groups, "resourceAttributes": attributes});
-            Ok(json!({"allowed": cluster::is_allowed(&spec.to_string())?}).to_string())
-        }
+        "can_i" => can_i(&payload["subject_access_review"]),
         _ => fail(&format!(
             "the policy needs kubernetes/{operation}, which plugins do not have"
         )),
     }
+}
+
+/// Answers a SubjectAccessReview in Kubewarden's spelling.
+fn can_i(review: &Value) -> Result<String, String> {
+    let mut attributes = review["resource_attributes"].as_object().cloned().unwrap_or_default();
+    attributes.retain(|_, value| !value.is_null());
+    let groups = review["groups"].as_array().cloned().unwrap_or_default();
+
+    let spec = json!({"user": review["user"], "groups": groups, "resourceAttributes": attributes});
+    Ok(json!({"allowed": cluster::is_allowed(&spec.to_string())?}).to_string())
 }

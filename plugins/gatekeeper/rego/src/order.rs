@@ -159,7 +159,8 @@ impl Orderer<'_> {
                 let modifiers = modifiers
                     .iter()
                     .map(|(target, value)| Ok((target.clone(), self.value(value)?)));
-                let (modifiers, bindings) = (modifiers.collect::<Result<_, _>>()?, self.trail.len());
+                let modifiers = modifiers.collect::<Result<_, _>>()?;
+                let bindings = self.trail.len();
                 let body = self.query(&query.body, &[])?.body;
                 let heads = self.trail[bindings..].iter().copied().map(Term::Var).collect();
                 Step::With(modifiers, Query { body, heads })

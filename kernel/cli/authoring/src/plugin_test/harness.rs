@@ -125,7 +125,8 @@ impl Subject for Instance {
     }
 
     fn place(&mut self, pods: &[Pod], groups: &[PodGroup]) -> Result<Placement, String> {
-        let (pods, groups): (Vec<_>, Vec<_>) = (over(&pods)?, over(&groups)?);
+        let pods: Vec<_> = over(&pods)?;
+        let groups: Vec<_> = over(&groups)?;
         let started = Instant::now();
         let placed = self.plugin.place(&pods, &groups);
         self.took = Some(started.elapsed());

@@ -72,9 +72,17 @@ pub fn requested(
         other.groups.push(NODES.to_owned());
     }
 
+    add_implied_groups(&mut other);
+    other.token.clone_from(&caller.token);
+    Ok(Some(other))
+}
+
+/// Adds the groups that the user would have with credentials of its own.
+fn add_implied_groups(other: &mut Identity) {
     if let Some((namespace, _)) = service_account::of_user(&other.user).filter(|_| other.groups.is_empty()) {
         other.groups = account_tokens::groups_in(namespace);
     }
+
     let implied = if other.user == "system:anonymous" {
         UNAUTHENTICATED
     } else {
@@ -83,9 +91,6 @@ pub fn requested(
     if !other.is_in(implied) && !other.is_in(UNAUTHENTICATED) {
         other.groups.push(implied.to_owned());
     }
-
-    other.token.clone_from(&caller.token);
-    Ok(Some(other))
 }
 
 /// Returns the modes of constrained impersonation in which a caller could be another user.
