@@ -153,6 +153,10 @@ impl Webhook {
         let invalid = |why: &str| StepError::Response(why.to_owned());
         let response = answer.get_mut("response").map(Value::take).filter(Value::is_object);
         let response = response.ok_or_else(|| invalid("webhook response was absent"))?;
+        let given = AdmissionResponse::new(&response);
+        if may_patch && given.allows_with_unreadable_patch() {
+            return Err(invalid("response.patch must be a string in base64"));
+        }
 
         let version = &self.review_version;
         // Only `v1` of AdmissionReview requires these fields.
@@ -161,7 +165,6 @@ impl Webhook {
         }
 
         let envelope = AdmissionReview::new(&answer);
-        let given = AdmissionResponse::new(&response);
         let has_patch = given.encoded_patch().is_some();
         let error = if envelope.api_version() != version || envelope.kind() != "AdmissionReview" {
             invalid(&format!("expected webhook response of {version}, Kind=AdmissionReview"))
