@@ -114,7 +114,9 @@ fn build_workloads(nested: &Nested) -> Result<()> {
         target: "wasm32-wasip2",
         rustflags: "",
     };
-    let (built, out) = (nested.run(&images)?, &nested.out);
+    let built = nested.run(&images)?;
+
+    let out = &nested.out;
     copy_changed(&built.join("sampan_image_hello.wasm"), &out.join("hello.wasm"))?;
     copy_changed(&built.join("sampan_image_gate.wasm"), &out.join("gate.wasm"))?;
     copy_changed(&built.join("sampan-image-primes.wasm"), &out.join("primes.wasm"))?;

@@ -33,7 +33,8 @@ pub fn private_dir(dir: &Path) -> io::Result<()> {
 pub fn create_private(path: &Path, is_new: bool) -> io::Result<File> {
     let rights = format!("D:P(A;;FA;;;{})(A;;FA;;;SY)\0", user_sid()?);
     let name: Vec<u16> = path.as_os_str().encode_wide().chain([0]).collect();
-    let (access, sharing) = (GENERIC_READ | GENERIC_WRITE, FILE_SHARE_READ | FILE_SHARE_DELETE);
+    let access = GENERIC_READ | GENERIC_WRITE;
+    let sharing = FILE_SHARE_READ | FILE_SHARE_DELETE;
     let creation = if is_new { CREATE_NEW } else { CREATE_ALWAYS };
     let mut descriptor = null_mut();
     // SAFETY: both strings end in a NUL, the descriptor is freed after its last use, and the new handle has no other owner.
@@ -56,8 +57,11 @@ pub fn create_private(path: &Path, is_new: bool) -> io::Result<File> {
 
 /// Returns the user's security identifier. The file's owner would not do: that of an elevated process is a group.
 fn user_sid() -> io::Result<String> {
-    let (mut buffer, mut length, mut text) = ([0_u64; 16], 0, null_mut());
-    let (size, user) = (size_of_val(&buffer) as u32, buffer.as_mut_ptr().cast::<TOKEN_USER>());
+    let mut buffer = [0_u64; 16];
+    let mut length = 0;
+    let mut text = null_mut();
+    let size = size_of_val(&buffer) as u32;
+    let user = buffer.as_mut_ptr().cast::<TOKEN_USER>();
     // SAFETY: the buffer is aligned and has `size` bytes. It and the text are read only after the call that fills them.
     unsafe {
         if GetTokenInformation(PROCESS_TOKEN, TokenUser, user.cast(), size, &mut length) == 0

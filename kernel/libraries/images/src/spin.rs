@@ -207,37 +207,41 @@ impl Lock {
         let base = self.of_triggers("http", "base").unwrap_or_default().trim_matches('/');
         let mut all: BTreeMap<String, Triggers> = BTreeMap::new();
         for trigger in &self.triggers {
-            let config = &trigger.trigger_config;
+            let id = trigger.trigger_config["component"].as_str();
             if trigger.trigger_type == "redis" {
-                let address = config["address"].as_str().or(self.of_triggers("redis", "address"));
-                let (Some(id), Some(address), Some(channel)) =
-                    (config["component"].as_str(), address, config["channel"].as_str())
-                else {
-                    return Err(malformed(
-                        "a Redis trigger lacks its component, its address or its channel",
-                    ));
-                };
-                let own = all.entry(id.to_owned()).or_default();
-                own.subscriptions.push((address.to_owned(), channel.to_owned()));
-                continue;
+                let (id, subscription) = id
+                    .zip(trigger.subscription(self.of_triggers("redis", "address")))
+                    .ok_or_else(|| malformed("a Redis trigger lacks its component, its address or its channel"))?;
+                all.entry(id.to_owned()).or_default().subscriptions.push(subscription);
+            } else {
+                let (id, route) = id
+                    .zip(trigger.route(base))
+                    .ok_or_else(|| malformed("an HTTP trigger lacks its component or its route"))?;
+                all.entry(id.to_owned()).or_default().routes.push(route);
             }
-            let route = match config["route"].as_str() {
-                Some(route) => {
-                    let path = format!("{base}/{}", route.trim_start_matches('/'));
-                    Some(format!("/{}", path.trim_matches('/')))
-                }
-                None => (config["route"]["private"] == true).then(String::new),
-            };
-            let (Some(id), Some(route)) = (config["component"].as_str(), route) else {
-                return Err(malformed("an HTTP trigger lacks its component or its route"));
-            };
-            all.entry(id.to_owned()).or_default().routes.push(route);
         }
         Ok(all)
     }
 }
 
 impl Trigger {
+    /// Returns the address and the channel of a Redis trigger.
+    fn subscription(&self, default_address: Option<&str>) -> Option<(String, String)> {
+        let address = self.trigger_config["address"].as_str().or(default_address)?;
+        let channel = self.trigger_config["channel"].as_str()?;
+        Some((address.to_owned(), channel.to_owned()))
+    }
+
+    /// Returns the route of an HTTP trigger below the base path. A private one is empty.
+    fn route(&self, base: &str) -> Option<String> {
+        let route = &self.trigger_config["route"];
+        let Some(public) = route.as_str() else {
+            return (route["private"] == true).then(String::new);
+        };
+        let path = format!("{base}/{}", public.trim_start_matches('/'));
+        Some(format!("/{}", path.trim_matches('/')))
+    }
+
     fn unmet_need(&self) -> Option<String> {
         let config = &self.trigger_config;
         let executor = config["executor"]["type"].as_str().unwrap_or("http");

@@ -37,10 +37,8 @@ pub fn inotify() -> Finding {
     let check = "inotify";
     let read =
         |name: &str| kernel_text(&format!("/proc/sys/fs/inotify/{name}")).and_then(|text| text.parse::<u64>().ok());
-    let (instances, watches) = (
-        read("max_user_instances").unwrap_or(0),
-        read("max_user_watches").unwrap_or(0),
-    );
+    let instances = read("max_user_instances").unwrap_or(0);
+    let watches = read("max_user_watches").unwrap_or(0);
     let found = format!("{instances} instances, {watches} watches");
     if instances >= 128 && watches >= 8192 {
         return Finding::ok(check, found);

@@ -117,10 +117,8 @@ fn renew_context(cluster: &Cluster, config: &Path) -> Result<()> {
     let Ok(stored) = contexts.access(Some(&name)) else {
         return Ok(());
     };
-    let (old, new) = (
-        Certificate::of_pem(&stored.cert_pem)?,
-        Certificate::of_pem(&own.cert_pem)?,
-    );
+    let old = Certificate::of_pem(&stored.cert_pem)?;
+    let new = Certificate::of_pem(&own.cert_pem)?;
     let is_own = (&old.user, &old.groups) == (&new.user, &new.groups);
     if is_own && old.is_due(Timestamp::now()) {
         let cert_pem = own.cert_pem;

@@ -72,8 +72,10 @@ impl Read for Input {
 fn read_keys() -> io::Result<String> {
     let mut text = Vec::new();
     while text.last().is_none_or(|unit| HIGH_SURROGATES.contains(unit)) {
-        let (mut units, mut length) = ([0_u16; 1024], 0);
-        let (console, most) = (stdin().as_raw_handle(), units.len() as u32);
+        let mut units = [0_u16; 1024];
+        let mut length = 0;
+        let console = stdin().as_raw_handle();
+        let most = units.len() as u32;
         // SAFETY: the call writes only `length`, and at most `most` units.
         if unsafe { ReadConsoleW(console, units.as_mut_ptr().cast(), most, &mut length, null()) } == 0 {
             return Err(io::Error::last_os_error());
