@@ -1,5 +1,8 @@
 //! The marks of flags that get a special treatment. A mark is a group of clap, so that a flag in any crate can have it:
 //! `#[arg(group = "protection")]`.
+//!
+//! Two treatments need more than a mark. `config_file::NO_KEYS` has the reason why a flag cannot be in a file, and
+//! `Settings::flags_of_servers` has the values of which a node without a server warns.
 use clap::ArgGroup;
 
 /// The flag concerns only one process, and is not remembered.
