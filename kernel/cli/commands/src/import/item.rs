@@ -9,7 +9,7 @@ use sampan_api::{
         ServiceSpec, Shape, WrongType,
     },
 };
-use sampan_manifests::doc::{at, list, text};
+use sampan_manifests::doc::at;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,12 +128,9 @@ impl Item {
         at(&self.object, pointer)
     }
 
+    #[cfg(test)]
     pub fn text(&self, pointer: &str) -> &str {
-        text(&self.object, pointer)
-    }
-
-    pub fn list(&self, pointer: &str) -> &[Value] {
-        list(&self.object, pointer)
+        sampan_manifests::doc::text(&self.object, pointer)
     }
 
     pub fn metadata(&self) -> ObjectMeta<'_> {

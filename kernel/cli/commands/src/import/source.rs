@@ -6,8 +6,9 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use federation_model::api_path;
 use futures::{StreamExt, TryStreamExt, stream};
-use sampan_api::views::{APIService, APIServiceSpec, CustomResourceDefinition, CustomResourceDefinitionSpec};
-use sampan_manifests::doc::{list, text};
+use sampan_api::views::{
+    self, APIService, APIServiceSpec, CustomResourceDefinition, CustomResourceDefinitionSpec, List,
+};
 use sampan_output::progress;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
@@ -24,6 +25,34 @@ const SKIPPED: [&str; 6] = [
     "ciliumidentities",
     "ciliumendpoints",
 ];
+
+views::declare! {
+    /// The answer of `/apis`.
+    ApiGroupList {
+        groups: List<'a, ApiGroup<'a>>;
+    }
+
+    ApiGroup {
+        name: &'a str;
+        preferred_version: ApiVersion<'a> = "preferredVersion";
+        versions: List<'a, ApiVersion<'a>>;
+    }
+
+    ApiVersion {
+        group_version: &'a str = "groupVersion";
+    }
+
+    /// The answer of `/apis/GROUP/VERSION`.
+    ApiResourceList {
+        resources: List<'a, ApiResource<'a>>;
+    }
+
+    ApiResource {
+        name: &'a str;
+        kind: &'a str;
+        verbs: List<'a, &'a str>;
+    }
+}
 
 /// The old cluster. It has no method that writes.
 struct OldCluster(Client);
@@ -53,16 +82,12 @@ impl OldCluster {
     }
 
     /// Returns the resources that can be listed, in the preferred version of each group, apart from some groups.
-    async fn discover(&self, groups: &Value, skipped_groups: &HashSet<&str>) -> Result<Vec<Resource>> {
+    async fn discover(&self, all: ApiGroupList<'_>, skipped_groups: &HashSet<&str>) -> Result<Vec<Resource>> {
         let mut versions = vec!["v1"];
-        for group in list(groups, "/groups") {
-            if !skipped_groups.contains(text(group, "/name")) {
-                versions.push(text(group, "/preferredVersion/groupVersion"));
-                versions.extend(
-                    list(group, "/versions")
-                        .iter()
-                        .map(|version| text(version, "/groupVersion")),
-                );
+        for group in all.groups() {
+            if !skipped_groups.contains(group.name()) {
+                versions.push(group.preferred_version().group_version());
+                versions.extend(group.versions().iter().map(ApiVersion::group_version));
             }
         }
 
@@ -70,13 +95,14 @@ impl OldCluster {
         let mut seen = HashSet::new();
         for version in versions.into_iter().filter(|version| seen.insert(*version)) {
             let group = sampan_api::definition::group_of(version);
-            for resource in list(&self.get(&api_path(version)).await?, "/resources") {
-                let plural = text(resource, "/name");
+            let served = self.get(&api_path(version)).await?;
+            for resource in ApiResourceList::new(&served).resources() {
+                let plural = resource.name();
                 let is_read =
                     ["customresourcedefinitions", "apiservices"].contains(&plural) || group == "metrics.k8s.io";
-                if !plural.contains('/') && !is_read && list(resource, "/verbs").iter().any(|verb| verb == "list") {
+                if !plural.contains('/') && !is_read && resource.verbs().contains("list") {
                     let entry = resources.entry((group, plural.to_owned()));
-                    entry.or_insert_with(|| Resource::new(version, plural, text(resource, "/kind")));
+                    entry.or_insert_with(|| Resource::new(version, plural, resource.kind()));
                 }
             }
         }
@@ -145,7 +171,7 @@ pub async fn read_cluster(client: Client) -> Result<Vec<Value>> {
     let custom_groups = custom.clone().map(CustomResourceDefinitionSpec::group);
     let other_groups = extensions.map(APIServiceSpec::group).chain(custom_groups).collect();
 
-    let mut resources = source.discover(&groups, &other_groups).await?;
+    let mut resources = source.discover(ApiGroupList::new(&groups), &other_groups).await?;
     resources.extend(custom.filter_map(Resource::of_definition));
     resources.retain(|resource| !resource.is_skipped());
 

@@ -1,4 +1,5 @@
 //! Turns Cilium's pools into those of the plugin `load-balancer`, and lets each Service keep its external address.
+use super::cilium_kinds::{AnnouncementSpec, PoolBlock, PoolSpec};
 use crate::{
     any_object::SPEC,
     import::{
@@ -8,7 +9,6 @@ use crate::{
     },
 };
 use sampan_api::views::{LoadBalancerIngress, Node, NodeAddress, Service, ServiceSpec};
-use sampan_manifests::doc::text;
 use serde_json::{Map, Value, json};
 
 const REQUESTS: [&str; 3] = ["lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips", "sampan.dev/addresses"];
@@ -32,26 +32,24 @@ pub fn pool_addresses(plan: &ImportPlan, service: &Item) -> Vec<String> {
 }
 
 fn is_pool(item: &Item) -> bool {
-    item.is("cilium.io", "CiliumLoadBalancerIPPool") && item.at("/spec/disabled") != true
+    item.is("cilium.io", "CiliumLoadBalancerIPPool") && !PoolSpec::new(item.spec()).disabled()
 }
 
-fn pool(item: &Item, is_announced: bool) -> Value {
-    let range = |block: &Value| match (text(block, "/start"), text(block, "/stop")) {
-        ("", _) => text(block, "/cidr").to_owned(),
+fn range(block: PoolBlock<'_>) -> String {
+    match (block.start(), block.stop()) {
+        ("", _) => block.cidr().to_owned(),
         (start, "") => format!("{start}-{start}"),
         (start, stop) => format!("{start}-{stop}"),
-    };
-    let addresses = Vec::from_iter(
-        item.list("/spec/blocks")
-            .iter()
-            .chain(item.list("/spec/cidrs"))
-            .map(range),
-    );
-    json!({"addresses": addresses, "announce": is_announced, "autoAssign": is_for_all(item.at("/spec/serviceSelector"))})
+    }
+}
+
+fn pool(spec: PoolSpec<'_>, is_announced: bool) -> Value {
+    let addresses = Vec::from_iter(spec.blocks().iter().chain(spec.cidrs()).map(range));
+    json!({"addresses": addresses, "announce": is_announced, "autoAssign": is_for_all(spec.service_selector())})
 }
 
 fn is_for_all(selector: &Value) -> bool {
-    selector.as_object().is_none_or(Map::is_empty)
+    selector.is_null() || selector.as_object().is_some_and(Map::is_empty)
 }
 
 pub fn apply(plan: &mut ImportPlan) {
@@ -59,8 +57,9 @@ pub fn apply(plan: &mut ImportPlan) {
     let pools = plan.select(is_pool);
     let mut config = Map::new();
     for at in &pools {
-        let translated = pool(&plan.items[*at], !announcements.is_empty());
-        if translated["autoAssign"] == false {
+        let spec = PoolSpec::new(plan.items[*at].spec());
+        let translated = pool(spec, !announcements.is_empty());
+        if !is_for_all(spec.service_selector()) {
             let message = "Sampan's pools have no selector. A new Service gets an address of this one only if it asks, and any Service may ask.";
             plan.note(
                 Section::Attention,
@@ -109,15 +108,13 @@ pub fn apply(plan: &mut ImportPlan) {
 }
 
 fn judge_announcements(plan: &mut ImportPlan, announcements: &[usize], balancers: &[usize]) {
-    let is_partial = |at: &usize| {
-        let policy = &plan.items[*at];
-        !is_for_all(policy.at("/spec/serviceSelector")) || !policy.list("/spec/interfaces").is_empty()
-    };
-    if let Some(at) = announcements.first().filter(|_| {
-        announcements
-            .iter()
-            .all(|at| !is_for_all(plan.items[*at].at("/spec/serviceSelector")))
-    }) {
+    let policy = |at: &usize| AnnouncementSpec::new(plan.items[*at].spec());
+    let has_selector = |at: &usize| !is_for_all(policy(at).service_selector());
+    let is_partial = |at: &&usize| has_selector(at) || !policy(at).interfaces().is_empty();
+    let all_have_selectors = announcements.iter().all(has_selector);
+    let partial = announcements.iter().find(is_partial);
+
+    if let Some(at) = announcements.first().filter(|_| all_have_selectors) {
         let message =
             "Cilium announces only some Services on the local network. Sampan announces all addresses of a pool.";
         plan.guard(&plan.items[*at].id.clone(), message, Scope::Services(&["LoadBalancer"]));
@@ -127,7 +124,7 @@ fn judge_announcements(plan: &mut ImportPlan, announcements: &[usize], balancers
             message,
             "Give the other Services loadBalancerSourceRanges.",
         );
-    } else if let Some(at) = announcements.iter().find(|at| is_partial(at)) {
+    } else if let Some(at) = partial {
         plan.note(
             Section::Attention,
             *at,
@@ -155,5 +152,21 @@ fn keep_address(plan: &mut ImportPlan, at: usize) {
             "The Service gets the loadBalancerClass sampan.dev/nodes.",
             "Change it in the Service's chart or manifest too: the field cannot be updated.",
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selector_of_the_wrong_type_does_not_open_a_pool() {
+        let is_open = |selector: Value| {
+            let spec = json!({"serviceSelector": selector});
+            pool(PoolSpec::new(&spec), false)["autoAssign"] == true
+        };
+        assert!(is_open(Value::Null) && is_open(json!({})));
+        assert!(!is_open(json!({"matchLabels": {"team": "a"}})));
+        assert!(!is_open(json!("team=a")));
     }
 }

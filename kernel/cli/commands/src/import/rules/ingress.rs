@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     any_object::SPEC,
+    gateway_api::GatewayClassSpec,
     import::{
         guard::{GATEWAY_API, Scope},
         item::{Fate, Item, Mode},
@@ -143,11 +144,13 @@ fn take_classes(plan: &mut ImportPlan, controller: &mut Controller) {
 
 fn take_gateway_classes(plan: &mut ImportPlan, is_kept: bool) {
     for at in plan.select(|item| item.moves() && item.is(GATEWAY_API, "GatewayClass")) {
-        let component = component_of(plan.items[at].text("/spec/controllerName"));
+        let class = GatewayClassSpec::new(plan.items[at].spec());
+        let component = component_of(class.controller_name());
         if component.is_none() || (is_kept && component != Some(CILIUM)) {
             continue;
         }
-        let has_parameters = plan.items[at].at("/spec/parametersRef").is_object();
+
+        let has_parameters = class.parameters_ref().is_object();
         plan.items[at].set(&[SPEC], json!({"controllerName": routes::GATEWAY_CONTROLLER}));
         plan.translated(at, "Sampan's proxy serves the Gateways of this class.", "");
 

@@ -4,6 +4,7 @@ mod allow_list;
 mod balancers;
 mod charts;
 mod check;
+mod cilium_kinds;
 mod clean;
 mod components;
 mod dns;

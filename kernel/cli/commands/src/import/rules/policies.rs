@@ -16,7 +16,7 @@ use crate::import::{
 use ipnet::IpNet;
 use label_selector::Selector;
 use pods::Pods;
-use sampan_api::views::{LabelSelector, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicySpec};
+use sampan_api::views::{LabelSelector, List, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicySpec};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -208,10 +208,11 @@ fn note_admitted_proxies(plan: &mut ImportPlan, pods: &Pods) {
 
 fn translate(plan: &mut ImportPlan, at: usize, pods: &Pods, inside: Option<&[IpNet]>) {
     let old = plan.items[at].clone();
-    let rules = old.list("/specs").iter().chain([old.spec()]);
+    let listed = old.at("/specs");
+    let rules = List::<&Value>::new(listed).iter().chain([old.spec()]);
     let mut rules = Vec::from_iter(rules.filter(|rule| !rule.is_null()));
     // A value that is no list must not read as no rules, so it counts as one.
-    rules.extend(Some(old.at("/specs")).filter(|specs| !specs.is_null() && !specs.is_array()));
+    rules.extend(Some(listed).filter(|specs| !specs.is_null() && !specs.is_array()));
 
     let specs: Result<Vec<_>, _> = rules.iter().map(|rule| cilium::translate(rule, inside)).collect();
     match specs {

@@ -3,18 +3,18 @@ use super::check::{Check, Finding, INGRESSES, POLICIES, described, joined, selec
 use crate::{
     any_object::{SPEC, metadata_of},
     commands::upgrade::inventory::Inventory,
+    gateway_api::{Route, RouteParentStatus, RouteRule},
     object_names::short,
 };
 use network_annotations::{Meaning, backends, ingress};
 use sampan_api::{
     ingress_references::is_of_gateway_api,
     views::{
-        Condition, Endpoint, EndpointSlice, Ingress, LabelSelector, List, NetworkPolicy, NetworkPolicyPeer,
-        NetworkPolicySpec, Node, Pod, Service,
+        Endpoint, EndpointSlice, Ingress, LabelSelector, List, NetworkPolicy, NetworkPolicyPeer, NetworkPolicySpec,
+        Node, Pod, Service,
     },
 };
-use sampan_manifests::doc::{Doc, list, text};
-use serde_json::Value;
+use sampan_manifests::doc::Doc;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const CHECKS: &[Check] = &[
@@ -34,13 +34,14 @@ pub const CHECKS: &[Check] = &[
         change: "A route with the condition UnsupportedProtocol will answer 500, instead of sending requests in clear.",
         step: "Add a BackendTLSPolicy, or correct the appProtocol of the Service's port.",
         find: |all| {
-            let is_unsupported = |parent: &Value| {
-                list(parent, "/conditions")
+            let is_unsupported = |parent: RouteParentStatus<'_>| {
+                parent
+                    .conditions()
                     .iter()
-                    .any(|one| Condition::new(one).reason() == "UnsupportedProtocol")
+                    .any(|one| one.reason() == "UnsupportedProtocol")
             };
             those(of_gateway_api(all), |route| {
-                list(&route.value, "/status/parents").iter().any(is_unsupported)
+                Route::new(&route.value).status().parents().iter().any(is_unsupported)
             })
         },
     },
@@ -100,15 +101,9 @@ fn restrictions(object: &Doc) -> Option<String> {
 
 /// Returns the namespace and the name of each backend of a route.
 fn backend_refs(route: &Doc) -> impl Iterator<Item = (&str, &str)> {
-    let backends = list(&route.value, "/spec/rules")
-        .iter()
-        .flat_map(|rule| list(rule, "/backendRefs"));
-    backends.map(move |one| {
-        (
-            one["namespace"].as_str().unwrap_or(route.namespace()),
-            text(one, "/name"),
-        )
-    })
+    let rules = Route::new(&route.value).spec().rules();
+    let backends = rules.iter().flat_map(RouteRule::backend_refs);
+    backends.map(move |one| (one.namespace().unwrap_or(route.namespace()), one.name()))
 }
 
 fn services<'a>(inventory: &'a Inventory, named: &BTreeSet<(&'a str, &'a str)>) -> Vec<&'a Doc> {

@@ -1,12 +1,14 @@
 //! Holds routes back: those of some classes, or those that share some hosts.
-use crate::import::{
-    guard::{GATEWAY_API, Scope},
-    item::Item,
-    plan::ImportPlan,
+use crate::{
+    gateway_api::{GatewayClassSpec, GatewaySpec, RouteSpec},
+    import::{
+        guard::{GATEWAY_API, Scope},
+        item::Item,
+        plan::ImportPlan,
+    },
 };
 use network_annotations::ingress::{CLASS, CONTROLLER, class_name};
 use sampan_api::views::{IngressClassSpec, IngressSpec};
-use sampan_manifests::doc::text;
 use std::collections::BTreeSet;
 
 pub const GATEWAY_CONTROLLER: &str = "sampan.dev/gateway";
@@ -41,14 +43,15 @@ impl Routes {
         classes.insert(String::new());
         Routes {
             classes,
-            gateway_classes: names(|class| class.text("/spec/controllerName") == GATEWAY_CONTROLLER),
+            gateway_classes: names(|class| GatewayClassSpec::new(class.spec()).controller_name() == GATEWAY_CONTROLLER),
         }
     }
 
     /// Holds the routes back with their classes, and lets the cluster refuse further ones.
     pub fn hold(self, plan: &mut ImportPlan, cause: &str, message: &str, next: &str) {
         let is_gateway = |item: &Item| {
-            item.is(GATEWAY_API, "Gateway") && self.gateway_classes.contains(item.text("/spec/gatewayClassName"))
+            let class = GatewaySpec::new(item.spec()).gateway_class_name();
+            item.is(GATEWAY_API, "Gateway") && self.gateway_classes.contains(class)
         };
         let gateways = plan.items.iter().filter(|item| is_gateway(item));
         let names = BTreeSet::from_iter(gateways.map(|gateway| gateway.name().to_owned()));
@@ -57,8 +60,9 @@ impl Routes {
             "IngressClass" => self.classes.contains(item.name()),
             _ if item.is(GATEWAY_API, "GatewayClass") => self.gateway_classes.contains(item.name()),
             _ if item.group() == GATEWAY_API => {
-                let mut parents = item.list("/spec/parentRefs").iter().chain([item.at("/spec/parentRef")]);
-                is_gateway(item) || parents.any(|parent| names.contains(text(parent, "/name")))
+                let spec = RouteSpec::new(item.spec());
+                let mut parents = spec.parent_refs().iter().chain([spec.parent_ref()]);
+                is_gateway(item) || parents.any(|parent| names.contains(parent.name()))
             }
             _ => false,
         });

@@ -9,7 +9,8 @@ use crate::import::{
     rules::{allow_list::AllowList, programs::TRAEFIK},
 };
 use regex::Regex;
-use sampan_manifests::doc::{entries, text};
+use sampan_api::views::{self, List};
+use serde_json::Map;
 use std::{collections::BTreeSet, sync::LazyLock};
 
 /// These act only where a route, an entry point or an annotation names them, and that is judged by itself.
@@ -19,6 +20,26 @@ const NEXT: &str = "Write Ingresses or HTTPRoutes for the same, or copy Traefik 
 
 /// The beginning of a rule, up to the end of its host.
 static HOST: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"^Host(?:SNI)?\(`([\w.-]+)`\)\s*(?:&&|$)").ok());
+
+views::declare! {
+    /// The spec of an IngressRoute or an IngressRouteTCP.
+    IngressRouteSpec {
+        entry_points: List<'a, &'a str> = "entryPoints";
+        routes: List<'a, Route<'a>>;
+    }
+
+    Route {
+        rule: &'a str = "match";
+    }
+
+    TlsStoreSpec {
+        default_certificate: Certificate<'a> = "defaultCertificate";
+    }
+
+    Certificate {
+        secret_name: &'a str = "secretName";
+    }
+}
 
 /// Returns the one host that a rule can match, if its form shows that.
 fn host_of(rule: &str) -> Option<String> {
@@ -36,12 +57,12 @@ fn host_of(rule: &str) -> Option<String> {
 
 /// Returns whether an object is the route to Traefik's dashboard on its internal entry point.
 fn is_dashboard(item: &Item) -> bool {
-    item.any_kind() == "IngressRoute" && item.list("/spec/entryPoints") == ["traefik"]
+    item.any_kind() == "IngressRoute" && IngressRouteSpec::new(item.spec()).entry_points().as_slice() == ["traefik"]
 }
 
 fn default_certificate(item: &Item) -> Option<(String, String)> {
     let is_store = item.any_kind() == "TLSStore" && item.name() == "default";
-    let secret = item.text("/spec/defaultCertificate/secretName");
+    let secret = TlsStoreSpec::new(item.spec()).default_certificate().secret_name();
     (is_store && !secret.is_empty()).then(|| (item.namespace().to_owned(), secret.to_owned()))
 }
 
@@ -52,7 +73,7 @@ pub fn apply(plan: &mut ImportPlan, controllers: &mut [Controller]) {
             for controller in controllers.iter_mut().filter(|one| one.is_traefik()) {
                 controller.certificate = Some(secret.clone());
             }
-            if entries(&item.object, "/spec").count() == 1 {
+            if item.spec().as_object().map(Map::len) == Some(1) {
                 continue;
             }
         }
@@ -75,8 +96,8 @@ pub fn apply(plan: &mut ImportPlan, controllers: &mut [Controller]) {
 }
 
 fn hold_routes(plan: &mut ImportPlan, item: &Item) {
-    let rules = item.list("/spec/routes").iter();
-    let hosts: Option<BTreeSet<_>> = rules.map(|rule| host_of(text(rule, "/match"))).collect();
+    let routes = IngressRouteSpec::new(item.spec()).routes().iter();
+    let hosts: Option<BTreeSet<_>> = routes.map(|route| host_of(route.rule())).collect();
     if let Some(hosts) = hosts.filter(|hosts| !hosts.is_empty()) {
         let message = "Only Traefik serves this route. Without it, an Ingress of the same host would get its requests.";
         hold_hosts(plan, &item.id, hosts, message, NEXT);

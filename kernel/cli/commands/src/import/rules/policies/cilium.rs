@@ -1,5 +1,6 @@
 //! Turns one rule of a CiliumNetworkPolicy into the spec of a NetworkPolicy. Each error names the part without an exact equivalent,
 //! and a field that this module does not know is such a part.
+use crate::import::rules::cilium_kinds::PortProtocol;
 use ipnet::IpNet;
 use sampan_api::{
     pod_model::cidr,
@@ -8,7 +9,6 @@ use sampan_api::{
         NetworkPolicySpec, WrongType,
     },
 };
-use sampan_manifests::doc::text;
 use serde_json::{Value, json};
 
 type Translated<T> = Result<T, String>;
@@ -80,10 +80,11 @@ fn split(selector: &Value) -> Translated<(Value, Option<Value>)> {
 
 /// Returns the selector of the pods that a rule applies to.
 pub fn own_pods(rule: &Value) -> Translated<Value> {
-    match split(&rule["endpointSelector"]) {
+    let selector = &rule["endpointSelector"];
+    match split(selector) {
         Ok((pods, None)) => Ok(pods),
         Ok(_) => Err("a namespace in its endpointSelector".to_owned()),
-        Err(_) if rule["endpointSelector"].is_null() => Err("a missing endpointSelector".to_owned()),
+        Err(_) if selector.is_null() => Err("a missing endpointSelector".to_owned()),
         Err(why) => Err(why),
     }
 }
@@ -109,45 +110,52 @@ pub fn block(range: &str, exceptions: &[Value], inside: Option<&[IpNet]>) -> Tra
     Ok(Some(json!({"ipBlock": block})))
 }
 
+/// Returns a port of a NetworkPolicy for each protocol of Cilium's port.
+fn port_by_protocol(port: PortProtocol<'_>) -> Translated<Vec<Value>> {
+    only(port.json(), &["port", "endPort", "protocol"])?;
+    let name = port
+        .port()
+        .as_str()
+        .map_or_else(|| port.port().to_string(), str::to_owned);
+
+    let protocols = match port.protocol().as_str() {
+        None if !port.protocol().is_null() => return Err(format!("the protocol {}", port.protocol())),
+        None | Some("" | "ANY") => vec!["TCP", "UDP", "SCTP"],
+        Some(protocol @ ("TCP" | "UDP" | "SCTP")) => vec![protocol],
+        Some(other) => return Err(format!("the protocol {other}")),
+    };
+
+    let with_protocol = |protocol: &str| {
+        let mut one = json!({"protocol": protocol});
+        match name.parse::<u16>() {
+            Ok(0) => {}
+            Ok(number) => one[NetworkPolicyPort::PORT] = number.into(),
+            Err(_) => one[NetworkPolicyPort::PORT] = name.as_str().into(),
+        }
+        if port.end_port().as_u64().is_some_and(|end| end > 0) {
+            one[NetworkPolicyPort::END_PORT] = port.end_port().clone();
+        }
+        one
+    };
+    Ok(protocols.into_iter().map(with_protocol).collect())
+}
+
 fn ports(rule: &Value) -> Translated<Vec<Value>> {
     let mut all = Vec::new();
     for group in items(rule, "toPorts")? {
         only(group, &["ports", "rules"])?;
+        let content = &group["rules"];
         // This rule only lets Cilium see the names that pods look up.
-        if !group["rules"].is_null() && group["rules"] != json!({"dns": [{"matchPattern": "*"}]}) {
+        if !content.is_null() && *content != json!({"dns": [{"matchPattern": "*"}]}) {
             return Err("rules for the content of requests".to_owned());
         }
 
-        for port in Some(items(group, "ports")?)
-            .filter(|ports| !ports.is_empty())
-            .ok_or("toPorts without ports")?
-        {
-            only(port, &["port", "endPort", "protocol"])?;
-            let name = port["port"]
-                .as_str()
-                .map_or_else(|| port["port"].to_string(), str::to_owned);
-
-            let protocols = match text(port, "/protocol") {
-                "" if !port["protocol"].is_null() && port["protocol"] != "" => {
-                    return Err(format!("the protocol {}", port["protocol"]));
-                }
-                "" | "ANY" => &["TCP", "UDP", "SCTP"][..],
-                protocol @ ("TCP" | "UDP" | "SCTP") => &[protocol],
-                other => return Err(format!("the protocol {other}")),
-            };
-
-            for protocol in protocols {
-                let mut one = json!({"protocol": protocol});
-                match name.parse::<u16>() {
-                    Ok(0) => {}
-                    Ok(number) => one[NetworkPolicyPort::PORT] = number.into(),
-                    Err(_) => one[NetworkPolicyPort::PORT] = name.as_str().into(),
-                }
-                if port["endPort"].as_u64().is_some_and(|end| end > 0) {
-                    one[NetworkPolicyPort::END_PORT] = port["endPort"].clone();
-                }
-                all.push(one);
-            }
+        let ports = items(group, "ports")?;
+        if ports.is_empty() {
+            return Err("toPorts without ports".to_owned());
+        }
+        for port in ports {
+            all.extend(port_by_protocol(PortProtocol::new(port))?);
         }
     }
     Ok(all)
