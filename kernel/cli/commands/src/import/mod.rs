@@ -1,6 +1,6 @@
 //! The work of `sampan import`.
 //!
-//! `source` and `export` read the old cluster's objects. The rules in `rules` turn them into a [`ImportPlan`] without any I/O. `report`
+//! `source` and `export` read the old cluster's objects. The rules in `rules` turn them into an [`ImportPlan`] without any I/O. `report`
 //! prints the plan, `folder` writes its manifests, and `destination` carries it out.
 //!
 //! What a replaced component has is translated, on a list of the harmless, or accepted by the user. Anything else is the *cause* of a
