@@ -1,6 +1,6 @@
 //! Adds the edits of devices to a container's spec.
 use crate::{DeviceError, Devices, Edits, cdi, device_files, nvidia};
-use sampan_shim::{ContainerSpec, Device, Hooks, Mount, Source};
+use sampan_shim::{ContainerSpec, Device, Hooks, Mount, MountSource};
 use std::{
     fs, io,
     os::unix::fs::DirBuilderExt,
@@ -94,7 +94,7 @@ fn devices(edits: &Edits, spec: &ContainerSpec, to: &Recipient) -> Result<Vec<(P
 
 /// Returns the given devices at their paths in a mount. The mount itself is `nodev`, so its other devices stay closed.
 fn within(mount: &Mount, given: &[(PathBuf, Device)]) -> Vec<Device> {
-    let Source::Bind(source) = &mount.source else {
+    let MountSource::Bind(source) = &mount.source else {
         return Vec::new();
     };
     let Ok(source) = source.canonicalize() else {

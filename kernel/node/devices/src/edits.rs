@@ -3,7 +3,7 @@ use crate::{
     device_files::{DeviceNode, device},
     rpc::ContainerAllocateResponse,
 };
-use sampan_shim::{Device, Hook, Mount, Propagation, Source};
+use sampan_shim::{Device, Hook, Mount, MountSource, Propagation};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ pub struct Edits {
 pub(crate) fn bind(source: String, target: String, readonly: bool) -> Mount {
     Mount {
         target,
-        source: Source::Bind(source.into()),
+        source: MountSource::Bind(source.into()),
         readonly,
         writable_submounts: false,
         within: None,

@@ -3,7 +3,7 @@
 //! Every CUDA image sets the variable to `all`, and NVIDIA's runtime then gives it all GPUs, past the scheduler and quotas. Here it
 //! counts only from a device plugin, and in containers that manage the node's devices.
 use crate::{Config, Edits};
-use sampan_shim::{ContainerSpec, Source};
+use sampan_shim::{ContainerSpec, MountSource};
 
 const VARIABLE: &str = "NVIDIA_VISIBLE_DEVICES";
 const KIND: &str = "nvidia.com/gpu";
@@ -61,7 +61,9 @@ fn manages_devices(config: &Config, spec: &ContainerSpec) -> bool {
     let sockets = config.sockets.canonicalize().ok();
     let is_plugin = spec.mounts.iter().any(|mount| match &mount.source {
         // A pod can make the source of a `subPath` a link.
-        Source::Bind(source) if mount.within.is_none() => sockets.is_some() && source.canonicalize().ok() == sockets,
+        MountSource::Bind(source) if mount.within.is_none() => {
+            sockets.is_some() && source.canonicalize().ok() == sockets
+        }
         _ => false,
     });
     is_plugin || spec.privileged || spec.capabilities.iter().any(|name| name == "CAP_SYS_ADMIN")

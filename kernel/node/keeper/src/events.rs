@@ -6,7 +6,7 @@ use rustix::{
 
 /// Source of an epoll event. Numbers are never used again, so a late event finds nothing.
 #[derive(Clone, Copy)]
-pub enum Source {
+pub enum EventSource {
     /// `shim.sock`
     Socket,
     Signals,
@@ -19,35 +19,35 @@ pub enum Source {
     Output(u64, usize),
 }
 
-impl Source {
+impl EventSource {
     pub fn encode(self) -> EventData {
         let (kind, number) = match self {
-            Source::Socket => (0, 0),
-            Source::Signals => (1, 0),
-            Source::Peer(number) => (2, number),
-            Source::Spare(number) => (3, number),
-            Source::Listener(number) => (4, number),
-            Source::Output(number, stream) => (5 + stream as u64, number),
+            EventSource::Socket => (0, 0),
+            EventSource::Signals => (1, 0),
+            EventSource::Peer(number) => (2, number),
+            EventSource::Spare(number) => (3, number),
+            EventSource::Listener(number) => (4, number),
+            EventSource::Output(number, stream) => (5 + stream as u64, number),
         };
         EventData::new_u64(number << 3 | kind)
     }
 
-    pub fn decode(data: EventData) -> Source {
+    pub fn decode(data: EventData) -> EventSource {
         let number = data.u64() >> 3;
         match data.u64() & 7 {
-            0 => Source::Socket,
-            1 => Source::Signals,
-            2 => Source::Peer(number),
-            3 => Source::Spare(number),
-            4 => Source::Listener(number),
-            kind => Source::Output(number, (kind - 5) as usize),
+            0 => EventSource::Socket,
+            1 => EventSource::Signals,
+            2 => EventSource::Peer(number),
+            3 => EventSource::Spare(number),
+            4 => EventSource::Listener(number),
+            kind => EventSource::Output(number, (kind - 5) as usize),
         }
     }
 
     /// The connections of a pod that is awake are not the keeper's concern, and a spare reports once.
     pub fn flags(self) -> EventFlags {
         match self {
-            Source::Listener(_) | Source::Spare(_) => EventFlags::IN | EventFlags::ONESHOT,
+            EventSource::Listener(_) | EventSource::Spare(_) => EventFlags::IN | EventFlags::ONESHOT,
             _ => EventFlags::IN,
         }
     }

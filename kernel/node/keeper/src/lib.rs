@@ -11,6 +11,7 @@ mod spares;
 mod template;
 
 use sampan_shim::{client, template::VARIABLE};
+use server::KeeperServer;
 use std::{
     ffi::{OsStr, OsString},
     io,
@@ -48,7 +49,7 @@ pub fn command(binary: &Path, dir: &Path, cache: &Path) -> io::Result<Command> {
 pub unsafe fn main(args: &[OsString], sample: &[u8]) -> ExitCode {
     let ended = match args {
         // SAFETY: the caller guarantees that no descriptor above 2 has an owner.
-        [role, dir, cache] if role == "run" => match unsafe { server::Server::begin(dir.as_ref(), cache.into()) } {
+        [role, dir, cache] if role == "run" => match unsafe { KeeperServer::begin(dir.as_ref(), cache.into()) } {
             Ok(server) => server.serve(),
             Err(error) => {
                 println!("{}", serde_json::json!({"error": error.to_string()}));

@@ -1,6 +1,6 @@
 //! A dormant pod: its listeners, and its container, which has a process only while it is awake.
 use crate::{
-    events::Source,
+    events::EventSource,
     protocol::{Activity, PodSpec},
     runner::Assignment,
 };
@@ -89,7 +89,7 @@ impl Pod {
             net::sockopt::set_socket_reuseaddr(&socket, true)?;
             net::bind(&socket, address)?;
             net::listen(&socket, BACKLOG)?;
-            Source::Listener(number).watch(epoll, &socket)?;
+            EventSource::Listener(number).watch(epoll, &socket)?;
             Ok(socket)
         };
 
@@ -102,7 +102,7 @@ impl Pod {
 
     /// Watches the listeners again. A connection that is in their queue is reported at once.
     pub fn await_connection(&self, epoll: &OwnedFd, number: u64) -> rustix::io::Result<()> {
-        let source = Source::Listener(number);
+        let source = EventSource::Listener(number);
         let mut listeners = self.listeners.iter();
         listeners.try_for_each(|listener| epoll::modify(epoll, listener, source.encode(), source.flags()))
     }

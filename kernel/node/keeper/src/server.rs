@@ -2,7 +2,7 @@
 mod lifecycle;
 mod requests;
 
-use crate::{events::Source, pod::Pod, protocol::Message, spares::Spares};
+use crate::{events::EventSource, pod::Pod, protocol::Message, spares::Spares};
 use rustix::{
     buffer::spare_capacity,
     event::{Timespec, epoll},
@@ -38,7 +38,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bound of the wait of a keeper that has no pod, or stops.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub struct Server {
+pub struct KeeperServer {
     epoll: OwnedFd,
     socket: UnixListener,
     signals: OwnedFd,
@@ -61,13 +61,13 @@ pub struct Server {
     stopping: Option<Instant>,
 }
 
-impl Server {
+impl KeeperServer {
     /// Becomes the keeper of `dir`, and announces that.
     ///
     /// # Safety
     /// Nothing in the process may own a descriptor above 2.
     #[allow(unsafe_code)] // The call of `detach`.
-    pub unsafe fn begin(dir: &Path, cache: PathBuf) -> Result<Server, SetupError> {
+    pub unsafe fn begin(dir: &Path, cache: PathBuf) -> Result<KeeperServer, SetupError> {
         // SAFETY: the caller guarantees the same.
         let (dir, spec) = unsafe { sampan_shim::pod::detach(dir) }?;
         if spec.network_on_stdin {
@@ -77,13 +77,13 @@ impl Server {
 
         let (socket, signals) = sampan_shim::pod::open_inputs(&dir)?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).and_then(|epoll| {
-            Source::Socket.watch(&epoll, &socket)?;
-            Source::Signals.watch(&epoll, &signals).map(|()| epoll)
+            EventSource::Socket.watch(&epoll, &socket)?;
+            EventSource::Signals.watch(&epoll, &signals).map(|()| epoll)
         });
         let epoll = epoll.doing(|| "cannot wait for events".to_owned())?;
 
         sampan_shim::pod::announce(&dir)?;
-        Ok(Server {
+        Ok(KeeperServer {
             epoll,
             socket,
             signals,
@@ -120,7 +120,7 @@ impl Server {
                 Err(error) => return Err(error.into()),
             }
             for event in &events {
-                self.handle(Source::decode(event.data), event.flags);
+                self.handle(EventSource::decode(event.data), event.flags);
             }
             self.assign_spares();
             if self.deferred.take_if(|due| *due <= Instant::now()).is_some() {
@@ -129,18 +129,18 @@ impl Server {
         }
     }
 
-    fn handle(&mut self, source: Source, flags: epoll::EventFlags) {
+    fn handle(&mut self, source: EventSource, flags: epoll::EventFlags) {
         match source {
-            Source::Socket => self.accept(),
-            Source::Signals => self.take_signals(),
-            Source::Peer(peer) => self.serve_peer(peer, flags),
-            Source::Spare(number) => {
+            EventSource::Socket => self.accept(),
+            EventSource::Signals => self.take_signals(),
+            EventSource::Peer(peer) => self.serve_peer(peer, flags),
+            EventSource::Spare(number) => {
                 if let Err(error) = self.spares.take_report(number) {
                     self.fail_wake(&error);
                 }
             }
-            Source::Listener(number) => self.wake(number),
-            Source::Output(number, stream) => {
+            EventSource::Listener(number) => self.wake(number),
+            EventSource::Output(number, stream) => {
                 if let Some(pod) = self.pods.get_mut(&number) {
                     pod.container.pump(stream);
                 }
@@ -184,7 +184,8 @@ impl Server {
     fn accept(&mut self) {
         while let Ok((stream, _)) = self.socket.accept() {
             self.last += 1;
-            if stream.set_nonblocking(true).is_ok() && Source::Peer(self.last).watch(&self.epoll, &stream).is_ok() {
+            let source = EventSource::Peer(self.last);
+            if stream.set_nonblocking(true).is_ok() && source.watch(&self.epoll, &stream).is_ok() {
                 self.peers.insert(self.last, Peer::new(stream));
             }
         }
@@ -205,7 +206,7 @@ impl Server {
     }
 
     fn settle(&mut self, number: u64) {
-        let is_gone = |peer: &Peer| !peer.watch_again(&self.epoll, Source::Peer(number).encode());
+        let is_gone = |peer: &Peer| !peer.watch_again(&self.epoll, EventSource::Peer(number).encode());
         if self.peers.get(&number).is_some_and(is_gone) {
             self.peers.remove(&number);
         }

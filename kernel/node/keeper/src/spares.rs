@@ -1,6 +1,6 @@
 //! The keeper's processes that have no pod yet, and the cgroups of those that have ended.
 use crate::{
-    events::Source,
+    events::EventSource,
     runner::{self, Assignment, Report},
     template::{self, Order},
 };
@@ -81,7 +81,7 @@ impl Spares {
     fn order_one(&mut self, epoll: &OwnedFd, is_awaited: bool) -> io::Result<()> {
         self.last += 1;
         let (own, other) = sockets()?;
-        Source::Spare(self.last).watch(epoll, &own)?;
+        EventSource::Spare(self.last).watch(epoll, &own)?;
         let cgroup = self.cgroup_name(self.last);
         let passed = [other];
         let order = Order { cgroup, is_awaited };

@@ -44,7 +44,7 @@ pub enum CheckpointError {
 
 /// A running container.
 #[derive(Default)]
-pub struct Source {
+pub struct RunningContainer {
     pub namespace: String,
     pub pod: String,
     pub name: String,
@@ -62,19 +62,24 @@ pub struct Source {
 ///
 /// # Errors
 /// See [`CheckpointError`]. Nothing is left then.
-pub fn write(source: &Source, criu: Command, dir: &Path, deadline: Instant) -> Result<PathBuf, CheckpointError> {
+pub fn write(
+    running: &RunningContainer,
+    criu: Command,
+    dir: &Path,
+    deadline: Instant,
+) -> Result<PathBuf, CheckpointError> {
     private_dir(dir)?;
     let _lock = remove_unfinished(dir)?;
     let parts = dir.join(UNFINISHED);
     let now = Timestamp::now();
     let path = dir.join(format!(
         "checkpoint-{}_{}-{}-{now:.0}.tar",
-        source.pod, source.namespace, source.name
+        running.pod, running.namespace, running.name
     ));
-    let written = dump(source, criu, &parts).and_then(|()| {
-        describe(source, &parts, now)?;
+    let written = dump(running, criu, &parts).and_then(|()| {
+        describe(running, &parts, now)?;
         let archive = sampan_atomic_file::create(&parts.join("archive"))?;
-        pack(&source.upper, &parts, archive.as_file())?;
+        pack(&running.upper, &parts, archive.as_file())?;
         if Instant::now() >= deadline {
             return Err(CheckpointError::Timeout);
         }
@@ -96,9 +101,9 @@ pub fn remove_unfinished(dir: &Path) -> Result<File, CheckpointError> {
     Ok(lock)
 }
 
-fn dump(source: &Source, mut criu: Command, parts: &Path) -> Result<(), CheckpointError> {
+fn dump(running: &RunningContainer, mut criu: Command, parts: &Path) -> Result<(), CheckpointError> {
     private_dir(&parts.join("checkpoint"))?;
-    let pid = source.pid;
+    let pid = running.pid;
     criu.current_dir(parts).args(FLAGS.split(' '));
     criu.args([format!("--tree={pid}"), format!("--root=/proc/{pid}/root")]);
     criu.args(externals(pid)?.iter().map(|one| format!("--external={one}")));
@@ -138,15 +143,15 @@ fn externals(pid: i32) -> io::Result<Vec<String>> {
     Ok(all)
 }
 
-fn describe(source: &Source, parts: &Path, now: Timestamp) -> io::Result<()> {
+fn describe(running: &RunningContainer, parts: &Path, now: Timestamp) -> io::Result<()> {
     let config = json!({
-        "id": source.id, "name": source.name, "rootfsImageName": source.image, "runtime": "sampan",
-        "createdTime": source.started.to_string(), "checkpointedTime": now.to_string(),
+        "id": running.id, "name": running.name, "rootfsImageName": running.image, "runtime": "sampan",
+        "createdTime": running.started.to_string(), "checkpointedTime": now.to_string(),
     });
     let spec = json!({"ociVersion": "1.2.0", "annotations": {
-        "io.kubernetes.cri.container-name": source.name,
-        "io.kubernetes.cri.sandbox-name": source.pod,
-        "io.kubernetes.cri.sandbox-namespace": source.namespace,
+        "io.kubernetes.cri.container-name": running.name,
+        "io.kubernetes.cri.sandbox-name": running.pod,
+        "io.kubernetes.cri.sandbox-namespace": running.namespace,
     }});
     fs::write(parts.join("config.dump"), config.to_string())?;
     fs::write(parts.join("spec.dump"), spec.to_string())
@@ -192,15 +197,20 @@ mod tests {
     #[test]
     fn only_a_complete_archive_is_left() {
         let upper = tempfile::tempdir().unwrap();
-        let source = Source {
+        let running = RunningContainer {
             pid: std::process::id().cast_signed(),
             upper: upper.path().to_owned(),
-            ..Source::default()
+            ..RunningContainer::default()
         };
         let with = |script: &str, seconds| {
             let (dir, mut criu) = (tempfile::tempdir().unwrap(), Command::new("sh"));
             criu.args(["-c", script]);
-            let written = write(&source, criu, dir.path(), Instant::now() + Duration::from_secs(seconds));
+            let written = write(
+                &running,
+                criu,
+                dir.path(),
+                Instant::now() + Duration::from_secs(seconds),
+            );
             assert_eq!(fs::read_dir(&dir).unwrap().count(), usize::from(written.is_ok()));
             written.map(|path| File::open(path).unwrap())
         };

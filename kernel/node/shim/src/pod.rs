@@ -11,7 +11,7 @@ use crate::{
     net, process,
     protocol::{PodSpec, ShimInfo},
     rootfs,
-    server::Server,
+    server::ShimServer,
     sys,
     user_namespace::UserNamespace,
 };
@@ -97,7 +97,7 @@ pub unsafe fn detach(dir: &Path) -> Result<(PathBuf, PodSpec), SetupError> {
     Ok((dir, pod))
 }
 
-fn begin(dir: PathBuf, pod: PodSpec, linked: Option<LinkedProgram>) -> Result<Server, SetupError> {
+fn begin(dir: PathBuf, pod: PodSpec, linked: Option<LinkedProgram>) -> Result<ShimServer, SetupError> {
     let node_mounts = pod.namespaces.then(|| fs::File::open("/proc/self/ns/mnt")).transpose();
     let node_mounts = node_mounts.doing(|| "cannot open the node's mount namespace".to_owned())?;
     let mut users = None;
@@ -108,7 +108,7 @@ fn begin(dir: PathBuf, pod: PodSpec, linked: Option<LinkedProgram>) -> Result<Se
 
     let (listener, signals) = open_inputs(&dir)?;
     let context = PodContext::new(dir.clone(), pod, linked, node_mounts.map(Into::into), users);
-    let server = Server::new(context, listener, signals).doing(|| "cannot wait for events".to_owned())?;
+    let server = ShimServer::new(context, listener, signals).doing(|| "cannot wait for events".to_owned())?;
     announce(&dir)?;
     Ok(server)
 }

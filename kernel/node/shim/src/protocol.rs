@@ -193,7 +193,7 @@ pub struct Mount {
     /// Absolute path in the container, created if missing, and resolved within the container's root.
     pub target: String,
     /// Source of the mount.
-    pub source: Source,
+    pub source: MountSource,
     /// Mount read-only.
     #[serde(default)]
     pub readonly: bool,
@@ -237,7 +237,7 @@ pub struct Device {
 /// Source of a mount.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Source {
+pub enum MountSource {
     /// A directory or file of the node, with all mounts below it.
     Bind(PathBuf),
     /// Memory.

@@ -12,7 +12,7 @@ use crate::{
     error::{ErrorContext, SetupError},
     hooks::HookChannel,
     paths::{FileKind, Root, attach, clone_tree, create, seal},
-    protocol::{ContainerSpec, Mount, Propagation, Source},
+    protocol::{ContainerSpec, Mount, MountSource, Propagation},
     sys,
     user_namespace::UserNamespace,
 };
@@ -125,7 +125,7 @@ pub fn enter_empty(place: &Path) -> Result<(), SetupError> {
 /// Bind-mounts over files of the node, for this container only. Files that the node does not have are skipped.
 pub fn cover(mounts: &[Mount]) -> Result<(), SetupError> {
     for mount in mounts {
-        let Source::Bind(source) = &mount.source else {
+        let MountSource::Bind(source) = &mount.source else {
             return Err(SetupError(format!(
                 "{} can only be covered by a bind mount",
                 mount.target
@@ -258,7 +258,7 @@ fn mount_one(
     let nodev = if privileged { 0 } else { libc::MOUNT_ATTR_NODEV };
     let readonly = if mount.readonly { libc::MOUNT_ATTR_RDONLY } else { 0 };
     let (tree, leaf) = match &mount.source {
-        Source::Bind(source) => {
+        MountSource::Bind(source) => {
             let what = || format!("cannot mount {} at {}", source.display(), mount.target);
             let tree = match shared {
                 Some(tree) => tree,
@@ -269,7 +269,7 @@ fn mount_one(
             let directory = rustix::fs::FileType::from_raw_mode(status.st_mode).is_dir();
             (tree, if directory { FileKind::Directory } else { FileKind::File })
         }
-        Source::Tmpfs { size } => {
+        MountSource::Tmpfs { size } => {
             let size = size.to_string();
             let options: &[_] = if size == "0" {
                 &[("mode", "1777")]

@@ -35,7 +35,7 @@ const LOG_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Source of an epoll event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
+enum EventSource {
     Listener,
     Signals,
     Peer(u32),
@@ -49,33 +49,33 @@ enum Source {
     Attached(u32),
 }
 
-impl Source {
+impl EventSource {
     fn encode(self) -> epoll::EventData {
         let (kind, number) = match self {
-            Source::Listener => (0, 0),
-            Source::Signals => (1, 0),
-            Source::Peer(number) => (2, number),
-            Source::Launch(number) => (3, number),
-            Source::Exec(number) => (4, number),
-            Source::Command(number) => (5, number),
-            Source::Attached(number) => (6, number),
-            Source::Output(number, stream) => (7 + stream as u64, number),
+            EventSource::Listener => (0, 0),
+            EventSource::Signals => (1, 0),
+            EventSource::Peer(number) => (2, number),
+            EventSource::Launch(number) => (3, number),
+            EventSource::Exec(number) => (4, number),
+            EventSource::Command(number) => (5, number),
+            EventSource::Attached(number) => (6, number),
+            EventSource::Output(number, stream) => (7 + stream as u64, number),
         };
         epoll::EventData::new_u64(kind << 32 | u64::from(number))
     }
 
-    fn decode(data: epoll::EventData) -> Source {
+    fn decode(data: epoll::EventData) -> EventSource {
         let kind = data.u64() >> 32;
         let number = data.u64() as u32;
         match kind {
-            0 => Source::Listener,
-            1 => Source::Signals,
-            2 => Source::Peer(number),
-            3 => Source::Launch(number),
-            4 => Source::Exec(number),
-            5 => Source::Command(number),
-            6 => Source::Attached(number),
-            kind => Source::Output(number, (kind - 7) as usize),
+            0 => EventSource::Listener,
+            1 => EventSource::Signals,
+            2 => EventSource::Peer(number),
+            3 => EventSource::Launch(number),
+            4 => EventSource::Exec(number),
+            5 => EventSource::Command(number),
+            6 => EventSource::Attached(number),
+            kind => EventSource::Output(number, (kind - 7) as usize),
         }
     }
 }
@@ -88,7 +88,7 @@ fn timespec(duration: Duration) -> Timespec {
 }
 
 /// The server of a pod.
-pub struct Server {
+pub struct ShimServer {
     epoll: OwnedFd,
     listener: UnixListener,
     signals: OwnedFd,
@@ -108,12 +108,12 @@ pub struct Server {
     closing: Option<(Instant, Option<(u32, u64)>)>,
 }
 
-impl Server {
-    pub fn new(context: PodContext, listener: UnixListener, signals: OwnedFd) -> io::Result<Server> {
+impl ShimServer {
+    pub fn new(context: PodContext, listener: UnixListener, signals: OwnedFd) -> io::Result<ShimServer> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        epoll::add(&epoll, &listener, Source::Listener.encode(), epoll::EventFlags::IN)?;
-        epoll::add(&epoll, &signals, Source::Signals.encode(), epoll::EventFlags::IN)?;
-        Ok(Server {
+        epoll::add(&epoll, &listener, EventSource::Listener.encode(), epoll::EventFlags::IN)?;
+        epoll::add(&epoll, &signals, EventSource::Signals.encode(), epoll::EventFlags::IN)?;
+        Ok(ShimServer {
             epoll,
             listener,
             signals,
@@ -150,26 +150,26 @@ impl Server {
             }
             for event in &events {
                 let flags = event.flags;
-                self.handle(Source::decode(event.data), flags);
+                self.handle(EventSource::decode(event.data), flags);
             }
         }
     }
 
-    fn handle(&mut self, source: Source, flags: epoll::EventFlags) {
+    fn handle(&mut self, source: EventSource, flags: epoll::EventFlags) {
         match source {
-            Source::Listener => self.accept(),
-            Source::Signals => self.take_signals(),
-            Source::Peer(peer) => self.serve_peer(peer, flags),
-            Source::Launch(number) => self.launched(number),
-            Source::Output(number, stream) => {
+            EventSource::Listener => self.accept(),
+            EventSource::Signals => self.take_signals(),
+            EventSource::Peer(peer) => self.serve_peer(peer, flags),
+            EventSource::Launch(number) => self.launched(number),
+            EventSource::Output(number, stream) => {
                 if let Some(container) = self.containers.get_mut(&number) {
                     container.pump(stream);
                 }
                 self.resume_output(number, stream);
             }
-            Source::Attached(number) => self.resume_outputs(number),
-            Source::Command(peer) => self.command_launched(peer),
-            Source::Exec(number) => {
+            EventSource::Attached(number) => self.resume_outputs(number),
+            EventSource::Command(peer) => self.command_launched(peer),
+            EventSource::Exec(number) => {
                 if let Some(exec) = self.execs.get_mut(&number) {
                     exec.pump();
                 }
@@ -177,7 +177,7 @@ impl Server {
         }
     }
 
-    fn watch(&self, fd: impl AsFd, source: Source) -> io::Result<()> {
+    fn watch(&self, fd: impl AsFd, source: EventSource) -> io::Result<()> {
         epoll::add(&self.epoll, fd, source.encode(), epoll::EventFlags::IN)
     }
 
@@ -192,7 +192,7 @@ impl Server {
                 continue;
             }
             let number = self.number();
-            if self.watch(&stream, Source::Peer(number)).is_ok() {
+            if self.watch(&stream, EventSource::Peer(number)).is_ok() {
                 self.peers.insert(number, Peer::new(stream));
             }
         }
@@ -219,7 +219,7 @@ impl Server {
         let Some(peer) = self.peers.get_mut(&number) else {
             return;
         };
-        if !peer.watch_again(&self.epoll, Source::Peer(number).encode()) {
+        if !peer.watch_again(&self.epoll, EventSource::Peer(number).encode()) {
             self.disconnect(number);
         }
     }

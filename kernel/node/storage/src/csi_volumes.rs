@@ -3,7 +3,7 @@ use super::{Storage, StorageError, ownership::FsGroup};
 use crate::{
     StorageConfig,
     claimed::{ClaimedVolume, is_backup},
-    csi::{CsiConfig, PodIdentity, Source},
+    csi::{CsiConfig, CsiVolumeSource, PodIdentity},
 };
 use k8s_openapi::api::core::v1::Pod;
 use sampan_api::service_account::DEFAULT_ACCOUNT;
@@ -45,7 +45,7 @@ impl Storage {
         self: &Arc<Self>,
         pod: &Pod,
         name: &str,
-        source: Source<'_>,
+        source: CsiVolumeSource<'_>,
         read_only: bool,
         dir: &Path,
     ) -> Result<(), StorageError> {
@@ -55,8 +55,8 @@ impl Storage {
         }
 
         let (volume, claim) = match &source {
-            Source::Persistent { volume, claim, .. } => (volume.metadata.name.clone(), (*claim).to_owned()),
-            Source::Inline { .. } => (String::new(), String::new()),
+            CsiVolumeSource::Persistent { volume, claim, .. } => (volume.metadata.name.clone(), (*claim).to_owned()),
+            CsiVolumeSource::Inline { .. } => (String::new(), String::new()),
         };
         let published = self.csi.publish(identity(pod), source).await?;
 

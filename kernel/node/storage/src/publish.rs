@@ -5,7 +5,7 @@ use super::{Storage, StorageError, attach::remote_layout, ownership::FsGroup};
 use crate::{
     MountError,
     claimed::{is_backup, is_claim},
-    csi::{CsiError, Source},
+    csi::{CsiError, CsiVolumeSource},
 };
 use futures::{FutureExt, future::join_all};
 use k8s_openapi::api::core::v1::{self as core, Pod};
@@ -43,7 +43,7 @@ impl Storage {
         for volume in volumes.unwrap_or_default() {
             let Some(csi) = &volume.csi else { continue };
             let name = volume.name.as_str();
-            let source = Source::Inline { name, csi: json!(csi) };
+            let source = CsiVolumeSource::Inline { name, csi: json!(csi) };
             mounts.push((name, self.publish_csi(pod, name, source, false, dir).boxed()));
         }
 
@@ -153,7 +153,7 @@ impl Storage {
             let is_written = claims(pod)
                 .iter()
                 .any(|other| other.key == named.key && !other.read_only);
-            let source = Source::Persistent {
+            let source = CsiVolumeSource::Persistent {
                 volume: &volume,
                 claim: &named.key.name,
                 read_only: !is_written || access_modes == ["ReadOnlyMany"],

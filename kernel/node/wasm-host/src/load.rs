@@ -1,5 +1,7 @@
 //! Loads programs from files, from bytes or from the cache.
-use crate::{engine::HostEngine, error::WorkloadError, program::Program, release_candidate::as_release, spec::Source};
+use crate::{
+    engine::HostEngine, error::WorkloadError, program::Program, release_candidate::as_release, spec::ComponentFile,
+};
 use sampan_sandbox::{digest_of, workload};
 use std::{fs::File, io::Read, path::Path, sync::Arc};
 
@@ -22,7 +24,7 @@ impl HostEngine {
     }
 
     /// Returns a program for each source.
-    pub(crate) fn load_all(self: &Arc<Self>, sources: &[Source]) -> Result<Vec<Program>, WorkloadError> {
+    pub(crate) fn load_all(self: &Arc<Self>, sources: &[ComponentFile]) -> Result<Vec<Program>, WorkloadError> {
         once_for_each_file(sources, |_, source| self.load(&source.module, source.digest.as_deref()))
     }
 
@@ -30,7 +32,7 @@ impl HostEngine {
     /// or if the process has become a user who cannot read the cache.
     pub(crate) fn load_again(
         self: &Arc<Self>,
-        sources: &[Source],
+        sources: &[ComponentFile],
         loaded: &[Program],
     ) -> Result<Vec<Program>, WorkloadError> {
         once_for_each_file(sources, |index, source| {
@@ -73,8 +75,8 @@ impl HostEngine {
 }
 
 fn once_for_each_file(
-    sources: &[Source],
-    load: impl Fn(usize, &Source) -> Result<Program, WorkloadError>,
+    sources: &[ComponentFile],
+    load: impl Fn(usize, &ComponentFile) -> Result<Program, WorkloadError>,
 ) -> Result<Vec<Program>, WorkloadError> {
     let mut programs: Vec<Program> = Vec::new();
     for (index, source) in sources.iter().enumerate() {

@@ -40,7 +40,7 @@ impl Connection {
     }
 }
 
-pub struct Server {
+pub struct RedisServer {
     host: String,
     port: u16,
     secure: bool,
@@ -49,7 +49,7 @@ pub struct Server {
     current: Mutex<Arc<OnceCell<RedisResult<Connection>>>>,
 }
 
-impl Server {
+impl RedisServer {
     /// Returns None for an invalid URL, and for a Unix socket: its path would be one of the node, not of the pod.
     pub fn new(url: &str) -> Option<Self> {
         let info: ConnectionInfo = url.parse().ok()?;
@@ -63,7 +63,7 @@ impl Server {
             } => (host, port, true),
             _ => return None,
         };
-        Some(Server {
+        Some(RedisServer {
             host,
             port,
             secure,
@@ -168,7 +168,7 @@ impl Server {
     }
 }
 
-impl fmt::Display for Server {
+impl fmt::Display for RedisServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.host, self.port)
     }

@@ -18,7 +18,7 @@ use crate::{
     subscription::Subscriber, user,
 };
 use connection::{ended, serve};
-use request::Server;
+use request::WasmServer;
 use std::{io, net::SocketAddr, os::fd::OwnedFd, sync::Arc, time::Duration};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -107,7 +107,7 @@ impl MainThread {
 
             // Ports below 1024 may need a capability.
             user::switch(spec)?;
-            let server = Server::new(programs, spec, threads::Threads::by_load())?;
+            let server = WasmServer::new(programs, spec, threads::Threads::by_load())?;
             tokio::spawn(keep_up(server.clone(), counts.clone()));
             let listen = |listener| listen(listener, server.clone(), stopped.clone());
             let mut listening: JoinSet<()> = listeners.into_iter().map(listen).collect();
@@ -140,7 +140,7 @@ impl MainThread {
 /// Starts a task for each Redis trigger.
 fn subscribe(
     spec: &WorkloadSpec,
-    server: &Arc<Server>,
+    server: &Arc<WasmServer>,
     stopped: &watch::Receiver<()>,
     tasks: &mut JoinSet<()>,
 ) -> Result<(), WorkloadError> {
@@ -156,7 +156,7 @@ fn subscribe(
 }
 
 /// Writes the counts of requests, and releases what the start and the requests have needed. An idle server has no timer.
-async fn keep_up(server: Arc<Server>, counts: Option<Arc<CountsFile>>) {
+async fn keep_up(server: Arc<WasmServer>, counts: Option<Arc<CountsFile>>) {
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
         if let Some(counts) = &counts {
@@ -171,7 +171,7 @@ async fn keep_up(server: Arc<Server>, counts: Option<Arc<CountsFile>>) {
 }
 
 /// Accepts connections until `stopped` ends, then waits for the open ones.
-async fn listen(listener: TcpListener, server: Arc<Server>, mut stopped: watch::Receiver<()>) {
+async fn listen(listener: TcpListener, server: Arc<WasmServer>, mut stopped: watch::Receiver<()>) {
     let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {

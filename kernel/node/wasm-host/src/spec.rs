@@ -118,14 +118,14 @@ pub struct Route {
 
 /// The file of a component.
 #[derive(Clone, Debug)]
-pub(crate) struct Source {
+pub(crate) struct ComponentFile {
     /// Its name in a Spin application.
     pub id: Option<String>,
     pub module: PathBuf,
     pub digest: Option<String>,
 }
 
-impl Source {
+impl ComponentFile {
     pub fn named_in(&self, error: WorkloadError) -> WorkloadError {
         match self.id.clone() {
             Some(id) => WorkloadError::Component {
@@ -154,8 +154,8 @@ impl WorkloadSpec {
     }
 
     /// Returns the component of each route, or the only one.
-    pub(crate) fn sources(&self) -> Vec<Source> {
-        let source = |id: Option<&String>, module: &PathBuf, digest: &Option<String>| Source {
+    pub(crate) fn sources(&self) -> Vec<ComponentFile> {
+        let source = |id: Option<&String>, module: &PathBuf, digest: &Option<String>| ComponentFile {
             id: id.cloned(),
             module: module.clone(),
             digest: digest.clone(),

@@ -3,7 +3,7 @@
 use crate::{
     allowlist::{Access, Allowlist},
     error::WorkloadError,
-    redis_connection::Server,
+    redis_connection::RedisServer,
 };
 use redis::{RedisResult, Value, cmd};
 use sampan_tasks::backoff::Backoff;
@@ -32,7 +32,7 @@ pub struct Subscription {
 }
 
 pub(crate) struct Subscriber {
-    server: Server,
+    server: RedisServer,
     channel: String,
     retries: Backoff,
 }
@@ -44,7 +44,7 @@ impl Subscriber {
     /// If the address is invalid or not allowed. The message leaves out the URL, which may have a password.
     pub fn new(subscription: &Subscription, allowed_hosts: Option<&[String]>) -> Result<Self, WorkloadError> {
         let refused = |why: &str| WorkloadError::Setting(format!("the address of its Redis trigger {why}"));
-        let server = Server::new(subscription.address.trim());
+        let server = RedisServer::new(subscription.address.trim());
         let server =
             server.ok_or_else(|| refused("is invalid: write redis://[USER:PASSWORD@]HOST[:PORT], or rediss://"))?;
         if Allowlist::parse(allowed_hosts, None)?.is_some_and(|list| !server.is_allowed(&Access::new(list))) {

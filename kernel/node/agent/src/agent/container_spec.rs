@@ -15,7 +15,7 @@ use sampan_atomic_file::ignoring;
 use sampan_images::{ImageConfig, resolve_user, signal_number};
 use sampan_network::dns;
 use sampan_shim::{
-    ContainerSpec, Device, Log, Mount, Propagation, Rootfs, SHARED_MEMORY_DIR, Source, TerminationMessage, User,
+    ContainerSpec, Device, Log, Mount, MountSource, Propagation, Rootfs, SHARED_MEMORY_DIR, TerminationMessage, User,
 };
 use std::{
     collections::BTreeMap,
@@ -157,7 +157,7 @@ impl ContainerSpecBuilder {
                 asked => asked,
             },
             target: mount.target,
-            source: Source::Bind(mount.source),
+            source: MountSource::Bind(mount.source),
             readonly: mount.read_only,
             writable_submounts: mount.writable_submounts,
             within: mount.volume,
@@ -243,7 +243,7 @@ impl ContainerSpecBuilder {
 pub fn bind(source: PathBuf, target: String) -> Mount {
     Mount {
         target,
-        source: Source::Bind(source),
+        source: MountSource::Bind(source),
         readonly: false,
         writable_submounts: false,
         within: None,

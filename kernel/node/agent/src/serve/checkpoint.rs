@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use sampan_images::Kind;
 use sampan_kubelet_api::ContainerName;
 use sampan_shim::Phase;
-use sampan_shim_client::checkpoint::{self, CheckpointError, Source};
+use sampan_shim_client::checkpoint::{self, CheckpointError, RunningContainer};
 use std::{
     io,
     path::PathBuf,
@@ -19,12 +19,12 @@ use std::{
 pub async fn create(node: &Node, of: &ContainerName, timeout: Duration) -> Result<PathBuf, CheckpointError> {
     let begun = Instant::now();
     let writing = async {
-        let source = source(node, of).await?;
+        let running = running_container(node, of).await?;
         let mut criu = Command::new("criu");
         // CRIU must not be killed with the agent's unit.
         node.runtime_cgroup.add_at_spawn(&mut criu)?;
         let dir = node.config.checkpoints_dir();
-        let written = sampan_tasks::spawn_blocking(move || checkpoint::write(&source, criu, &dir, begun + timeout));
+        let written = sampan_tasks::spawn_blocking(move || checkpoint::write(&running, criu, &dir, begun + timeout));
         written.await.map_err(io::Error::other)?
     };
     let written = tokio::time::timeout(timeout, writing)
@@ -34,7 +34,7 @@ pub async fn create(node: &Node, of: &ContainerName, timeout: Duration) -> Resul
     written
 }
 
-async fn source(node: &Node, of: &ContainerName) -> Result<Source, CheckpointError> {
+async fn running_container(node: &Node, of: &ContainerName) -> Result<RunningContainer, CheckpointError> {
     let view = node.views.get(&of.namespace, &of.pod);
     let pods = node.pods().await.unwrap_or_default();
     let uid = view.ok_or(CheckpointError::NotRunning)?.uid;
@@ -57,7 +57,7 @@ async fn source(node: &Node, of: &ContainerName) -> Result<Source, CheckpointErr
         .find(|one| one.name == of.container && one.phase == Phase::Running);
     let state = state.ok_or(CheckpointError::NotRunning)?;
 
-    Ok(Source {
+    Ok(RunningContainer {
         namespace: of.namespace.clone(),
         pod: of.pod.clone(),
         id: runtime::container_hash(&uid, &state.name, state.attempt),

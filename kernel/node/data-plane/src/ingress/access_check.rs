@@ -2,7 +2,7 @@
 use super::{
     access::{
         Guard,
-        limits::{self, BodyLimit, Slot},
+        limits::{self, BodyLimit, CountedRequest},
     },
     body::Body,
     client::RequestContext,
@@ -15,7 +15,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 /// A request that has passed the checks.
 #[derive(Default)]
 pub struct Admitted {
-    slot: Option<Slot>,
+    counted: Option<CountedRequest>,
     body_limit: Option<BodyLimit>,
     /// The cookies that the authentication server has set.
     cookies: Vec<HeaderValue>,
@@ -33,8 +33,8 @@ impl Admitted {
                 response.headers_mut().append(header::SET_COOKIE, cookie);
             }
         }
-        match self.slot {
-            Some(slot) => response.map(|body| body.holding(slot)),
+        match self.counted {
+            Some(counted) => response.map(|body| body.holding(counted)),
             None => response,
         }
     }
@@ -73,7 +73,7 @@ impl Guard {
                 .access
                 .counters
                 .count(&(self.name.clone(), address), &self.limits, context.started);
-            admitted.slot = counted.map_err(limits::Exceeded::response)?;
+            admitted.counted = counted.map_err(limits::Exceeded::response)?;
         }
         if let Some(max) = self.limits.body_bytes {
             admitted.body_limit = BodyLimit::apply(request.body_mut(), max).map_err(limits::Exceeded::response)?;

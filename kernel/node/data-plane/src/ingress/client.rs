@@ -1,7 +1,7 @@
 //! The facts about a client's connection, which all its requests share.
 //!
 //! Keeps the invariant I9 of `docs/internals/networking.md`.
-use super::{activity::ActivityTimer, headers::PreparedHeaders, request_target::RequestTarget, slots::Slot};
+use super::{activity::ActivityTimer, headers::PreparedHeaders, request_target::RequestTarget, slots::ConnectionSlot};
 use crate::tables::ListenerSocket;
 use http::HeaderValue;
 use rustls::pki_types::CertificateDer;
@@ -27,7 +27,7 @@ pub struct ClientInfo {
     pub validation: Option<ClientValidation>,
     pub certificate: Option<ClientCertificate>,
     pub activity: Arc<ActivityTimer>,
-    pub slot: Slot,
+    pub slot: ConnectionSlot,
     /// The connection completes its current requests, and takes no new ones.
     pub closing: CancellationToken,
 }

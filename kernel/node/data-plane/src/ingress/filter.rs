@@ -12,7 +12,7 @@ use super::{
     request_target,
     route::CompiledRoute,
     routing::RoutingState,
-    slots::Slots,
+    slots::ConnectionSlots,
     state::Proxy,
 };
 use http::{Request, Response, header};
@@ -81,7 +81,7 @@ impl Routed<'_> {
             .filtered
             .lock()
             .entry(slot.to_owned())
-            .or_insert_with(|| Slots::new(usize::MAX))
+            .or_insert_with(|| ConnectionSlots::new(usize::MAX))
             .clone();
 
         let counted = requests.take(context.client.slot.holder.for_request(), &self.proxy.metrics);

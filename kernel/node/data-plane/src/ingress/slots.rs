@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 /// An eviction chooses among so many random connections, so that its cost does not grow with the limit.
 const SAMPLE: usize = 32;
 
-pub struct Slots {
+pub struct ConnectionSlots {
     limit: usize,
     taken: Mutex<Taken>,
 }
@@ -42,8 +42,8 @@ pub struct Holder {
 }
 
 /// Counts towards the limit until it is dropped or evicted.
-pub struct Slot {
-    slots: Arc<Slots>,
+pub struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     key: u64,
     pub holder: Holder,
 }
@@ -75,13 +75,13 @@ impl Holder {
     }
 }
 
-impl Slots {
+impl ConnectionSlots {
     pub fn new(limit: usize) -> Arc<Self> {
         let taken = Mutex::default();
-        Arc::new(Slots { limit, taken })
+        Arc::new(ConnectionSlots { limit, taken })
     }
 
-    pub fn take(self: &Arc<Self>, holder: Holder, metrics: &IngressMetrics) -> Slot {
+    pub fn take(self: &Arc<Self>, holder: Holder, metrics: &IngressMetrics) -> ConnectionSlot {
         let slots = self.clone();
         let key = rand::random();
         let mut taken = self.taken.lock();
@@ -91,7 +91,7 @@ impl Slots {
             taken.evict(victim, metrics);
         }
         taken.insert(key, holder.clone());
-        Slot { slots, key, holder }
+        ConnectionSlot { slots, key, holder }
     }
 
     /// Makes room for those that wait, where only `capacity` holders are served. It evicts the oldest of those that began
@@ -146,7 +146,7 @@ impl Taken {
     }
 }
 
-impl Slot {
+impl ConnectionSlot {
     /// Counts the slot for another client, unless it was evicted.
     pub fn move_to(&mut self, address: IpAddr) {
         self.holder.client = client_of(address);
@@ -157,7 +157,7 @@ impl Slot {
     }
 }
 
-impl Drop for Slot {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.slots.taken.lock().remove(self.key);
     }
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn the_client_with_the_most_connections_loses_its_most_silent_one() {
-        let slots = Slots::new(4);
+        let slots = ConnectionSlots::new(4);
         let metrics = IngressMetrics::default();
         let stopping = CancellationToken::new();
         let take = |address: &str| {
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_slot_counts_for_the_client_that_it_was_moved_to() {
-        let slots = Slots::new(4);
+        let slots = ConnectionSlots::new(4);
         let client = IpAddr::from([192, 0, 2, 2]);
         let holder = Holder::new([192, 0, 2, 1].into(), &CancellationToken::new());
         let mut slot = slots.take(holder, &IngressMetrics::default());
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn old_requests_beyond_a_share_make_room_for_another_client() {
-        let slots = Slots::new(usize::MAX);
+        let slots = ConnectionSlots::new(usize::MAX);
         let metrics = IngressMetrics::default();
         let stopping = CancellationToken::new();
         let take = |last: u8| slots.take(Holder::new([192, 0, 2, last].into(), &stopping), &metrics);

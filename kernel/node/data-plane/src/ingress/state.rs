@@ -2,7 +2,7 @@
 use super::{
     IngressConfig, IngressLimits, IngressTimeouts, access::AccessState, access_log::AccessLog,
     body_buffers::BodyBuffers, certificates::Certificates, filter_interface::Filters, metrics::IngressMetrics,
-    mirror_limit::MirrorLimit, routing::RoutingState, slots::Slots, threads::Threads,
+    mirror_limit::MirrorLimit, routing::RoutingState, slots::ConnectionSlots, threads::Threads,
 };
 use crate::{dns::Resolver, failures::Failures, held::HeldServices, tables::ProxySettings};
 use ipnet::IpNet;
@@ -22,14 +22,14 @@ pub struct Proxy {
     pub body_buffers: BodyBuffers,
     pub timeouts: IngressTimeouts,
     pub limits: IngressLimits,
-    pub connections: Arc<Slots>,
+    pub connections: Arc<ConnectionSlots>,
     /// The requests of HTTP/2, each of which may need a connection to a backend.
-    pub streams: Arc<Slots>,
+    pub streams: Arc<ConnectionSlots>,
     /// The sessions of UDP have their own limit, since anyone can forge their addresses.
-    pub sessions: Arc<Slots>,
+    pub sessions: Arc<ConnectionSlots>,
     pub filters: Arc<dyn Filters>,
     /// The requests that are in each filter, or wait for it.
-    pub filtered: Mutex<HashMap<String, Arc<Slots>>>,
+    pub filtered: Mutex<HashMap<String, Arc<ConnectionSlots>>>,
     pub held: Option<Arc<HeldServices>>,
     pub resolver: Resolver,
     pub may_be_backend: fn(IpAddr) -> bool,
@@ -69,9 +69,9 @@ impl Proxy {
             body_buffers: BodyBuffers::new(&config.limits),
             timeouts: config.timeouts,
             limits: config.limits,
-            connections: Slots::new(config.limits.connections),
-            streams: Slots::new(2 * config.limits.connections),
-            sessions: Slots::new(config.limits.sessions),
+            connections: ConnectionSlots::new(config.limits.connections),
+            streams: ConnectionSlots::new(2 * config.limits.connections),
+            sessions: ConnectionSlots::new(config.limits.sessions),
             filters: config.filters,
             filtered: Mutex::default(),
             held: config.held,

@@ -3,7 +3,7 @@
 //! Keeps the invariant I5 of `docs/internals/networking.md`.
 use super::{
     metrics::IngressCounter,
-    slots::{Holder, Slot},
+    slots::{ConnectionSlot, Holder},
     state::Proxy,
 };
 use crate::tables::ListenerSocket;
@@ -48,7 +48,7 @@ struct Session {
     listener: Arc<UdpListener>,
     client: SocketAddr,
     pool: String,
-    slot: Slot,
+    slot: ConnectionSlot,
 }
 
 impl UdpListener {

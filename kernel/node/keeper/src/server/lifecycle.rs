@@ -1,8 +1,8 @@
 //! Wakes pods, lets them sleep, and stops them.
 //!
 //! Keeps the invariants N20 and N21 of `docs/internals/node.md`.
-use super::Server;
-use crate::events::Source;
+use super::KeeperServer;
+use crate::events::EventSource;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use sampan_shim::{
     CgroupMeter, ErrorKind, Event, Reply, START_ERROR_CODE, ShimError,
@@ -10,7 +10,7 @@ use sampan_shim::{
 };
 use std::time::{Duration, Instant};
 
-impl Server {
+impl KeeperServer {
     pub(super) fn wake(&mut self, number: u64) {
         if let Some(pod) = self.pods.get_mut(&number).filter(|pod| pod.activity.asleep) {
             pod.activity.asleep = false;
@@ -50,7 +50,7 @@ impl Server {
         self.waking.pop_front();
         self.by_pid.insert(spare.pid, number);
         for (stream, pipe) in spare.outputs.iter().enumerate() {
-            if let Err(error) = Source::Output(number, stream).watch(&self.epoll, pipe) {
+            if let Err(error) = EventSource::Output(number, stream).watch(&self.epoll, pipe) {
                 sampan_shim::log!("cannot wait for the output of the pod {}: {error}", pod.uid);
                 pod.stop_signal = Some(libc::SIGKILL);
             }

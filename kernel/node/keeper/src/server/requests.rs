@@ -1,5 +1,5 @@
 //! Handles the requests of the agent.
-use super::Server;
+use super::KeeperServer;
 use crate::{
     pod::Pod,
     protocol::{Call, Message, PodSpec, Request},
@@ -37,7 +37,7 @@ fn check_descriptors(pod: &Pod) -> Result<(), SetupError> {
     )))
 }
 
-impl Server {
+impl KeeperServer {
     pub(super) fn answer(&mut self, peer: u64, call: Call) {
         let caller = (peer, call.id);
         let answer = match (call.request, self.by_uid.get(&call.pod).copied()) {

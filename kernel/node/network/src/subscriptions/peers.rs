@@ -45,11 +45,11 @@ impl PeerSelection {
 #[derive(PartialEq)]
 struct Policy {
     subjects: LabelSelector,
-    peers: Vec<Peer>,
+    peers: Vec<PeerSelector>,
 }
 
 #[derive(PartialEq)]
-struct Peer {
+struct PeerSelector {
     /// None stands for the policy's own namespace.
     namespaces: Option<LabelSelector>,
     labels: String,
@@ -179,7 +179,7 @@ fn policy(object: &Object) -> Option<Policy> {
     let destinations = spec.egress().iter().flat_map(|rule| rule.to());
     let mut peers = Vec::from_iter(sources.chain(destinations).filter_map(peer));
     if spec.egress().iter().any(depends_on_all_pods) {
-        peers.push(Peer {
+        peers.push(PeerSelector {
             namespaces: Some(LabelSelector::default()),
             labels: String::new(),
         });
@@ -197,10 +197,10 @@ fn depends_on_all_pods(rule: NetworkPolicyEgressRule<'_>) -> bool {
     is_unselected && ports.any(|port| matches!(port.port(), Some(IntOrString::String(_))))
 }
 
-fn peer(peer: NetworkPolicyPeer<'_>) -> Option<Peer> {
+fn peer(peer: NetworkPolicyPeer<'_>) -> Option<PeerSelector> {
     let namespaces = peer.namespace_selector();
     let pods = peer.pod_selector();
-    (namespaces.is_set() || pods.is_set()).then(|| Peer {
+    (namespaces.is_set() || pods.is_set()).then(|| PeerSelector {
         namespaces: namespaces.is_set().then(|| selector(namespaces)),
         labels: selector(pods).to_string(),
     })

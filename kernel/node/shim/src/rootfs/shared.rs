@@ -6,7 +6,7 @@ use super::open_source;
 use crate::{
     error::{ErrorContext, SetupError},
     paths::clone_tree,
-    protocol::{Mount, Propagation, Source},
+    protocol::{Mount, MountSource, Propagation},
 };
 use rustix::{
     fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
@@ -29,7 +29,7 @@ pub fn clone_sources(mounts: &[Mount], node: Option<BorrowedFd<'_>>) -> Result<V
 }
 
 fn clone_source(mount: &Mount) -> Result<Option<OwnedFd>, SetupError> {
-    let (Source::Bind(source), Propagation::Both) = (&mount.source, mount.propagation) else {
+    let (MountSource::Bind(source), Propagation::Both) = (&mount.source, mount.propagation) else {
         return Ok(None);
     };
     let what = || format!("cannot mount {} at {}", source.display(), mount.target);

@@ -1,5 +1,5 @@
 //! Runs commands in containers, kills them after their timeout, and answers when they have ended.
-use super::{Server, Source};
+use super::{EventSource, ShimServer};
 use crate::{
     container::Exec,
     protocol::{ErrorKind, ExecSync, Reply, ShimError},
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Concurrent commands per pod.
 const MAX_CONCURRENT: usize = 64;
 
-impl Server {
+impl ShimServer {
     /// Starts a command. The caller is answered when the command has ended, unless this fails.
     pub(super) fn exec(&mut self, request: &ExecSync, caller: (u32, u64)) -> Result<(), ShimError> {
         if self.execs.len() >= MAX_CONCURRENT {
@@ -21,7 +21,7 @@ impl Server {
         let number = self.number();
         // Without a watch the output is still read at the end, up to the capacity of the pipe.
         if let Some(pipe) = &exec.pipe {
-            let _ = self.watch(pipe, Source::Exec(number));
+            let _ = self.watch(pipe, EventSource::Exec(number));
         }
         self.execs.insert(number, exec);
         Ok(())

@@ -1,5 +1,5 @@
 //! Handles the requests of clients.
-use super::{SHUTDOWN_TIMEOUT, Server, Source};
+use super::{EventSource, SHUTDOWN_TIMEOUT, ShimServer};
 use crate::{
     container::{self, Container},
     error::SetupError,
@@ -7,7 +7,7 @@ use crate::{
 };
 use std::{fs, time::Instant};
 
-impl Server {
+impl ShimServer {
     pub(super) fn answer(&mut self, peer: u32, call: Call) {
         let id = call.id;
         let result = match call.request {
@@ -83,7 +83,7 @@ impl Server {
         match container::start(&mut self.context, spec, join) {
             Ok(mut container) => {
                 container.waiting = Some((peer, id));
-                let watch = |launch| self.watch(launch, Source::Launch(number));
+                let watch = |launch| self.watch(launch, EventSource::Launch(number));
                 let watched = container.launch.iter().try_for_each(watch);
                 self.containers.insert(number, container);
                 watched.map_err(|error| {

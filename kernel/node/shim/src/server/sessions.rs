@@ -1,5 +1,5 @@
 //! Opens and ends sessions, and reads the output of containers no faster than their attached clients do.
-use super::{Server, Source};
+use super::{EventSource, ShimServer};
 use crate::{
     container::{Command, OpenedStreams, session_error},
     protocol::{AttachSession, ErrorKind, Event, ExecSession, Message, Outcome, Reply, SessionRequest, ShimError},
@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 /// Concurrent sessions per pod. Probes and hooks do not count.
 const MAX_SESSIONS: usize = 128;
 
-/// An output stream is reported once, until [`Server::resume_output`].
+/// An output stream is reported once, until [`ShimServer::resume_output`].
 const OUTPUT_EVENTS: EventFlags = EventFlags::IN.union(EventFlags::ONESHOT);
 
-impl Server {
+impl ShimServer {
     pub(super) fn answer_session(&mut self, peer: u32, id: u64, request: &SessionRequest) {
         match request {
             SessionRequest::Exec(request) => {
@@ -72,7 +72,7 @@ impl Server {
         let watched = command
             .report
             .iter()
-            .try_for_each(|report| self.watch(report, Source::Command(peer)));
+            .try_for_each(|report| self.watch(report, EventSource::Command(peer)));
         self.commands.insert(peer, command);
         watched.map_err(session_error)
     }
@@ -86,7 +86,7 @@ impl Server {
             .ok_or_else(|| session_error(io::Errno::SRCH))?;
         let streams = container.attach(peer, request)?;
         for copy in container.attached[&peer].outputs.iter().flatten() {
-            let source = Source::Attached(number).encode();
+            let source = EventSource::Attached(number).encode();
             epoll::add(&self.epoll, &copy.pipe, source, EventFlags::OUT | EventFlags::ET).map_err(session_error)?;
         }
         Ok(streams)
@@ -187,7 +187,7 @@ impl Server {
                 && let Err(error) = epoll::add(
                     &self.epoll,
                     &stream.pipe,
-                    Source::Output(number, at).encode(),
+                    EventSource::Output(number, at).encode(),
                     OUTPUT_EVENTS,
                 )
             {
@@ -214,7 +214,7 @@ impl Server {
             let _ = epoll::modify(
                 &self.epoll,
                 &open.pipe,
-                Source::Output(number, stream).encode(),
+                EventSource::Output(number, stream).encode(),
                 OUTPUT_EVENTS,
             );
         }

@@ -1,5 +1,5 @@
 //! Stops the pod when the shim gets SIGTERM, as at a shutdown of the host during which no agent has stopped it.
-use super::Server;
+use super::ShimServer;
 use crate::{container::Container, protocol::Phase};
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ fn is_alive(container: &Container) -> bool {
     container.state.phase != Phase::Exited
 }
 
-impl Server {
+impl ShimServer {
     pub(super) fn begin_stop(&mut self) {
         self.stopping.get_or_insert_with(Instant::now);
         for container in self.containers.values_mut().filter(|container| is_alive(container)) {

@@ -1,8 +1,8 @@
 //! Host name, processes, network, exit codes and output of a container.
 use crate::test_pod::{exit_of, pod_with, start_pod};
 use sampan_shim::{
-    ClientError, ErrorKind, Mount, Phase, Reason, Reply, Request, START_ERROR_CODE, Source, TerminationMessage, User,
-    read_exit,
+    ClientError, ErrorKind, Mount, MountSource, Phase, Reason, Reply, Request, START_ERROR_CODE, TerminationMessage,
+    User, read_exit,
 };
 use std::{fs, os::unix::fs::PermissionsExt};
 
@@ -92,7 +92,7 @@ fn a_container_ends_with_its_message() {
         spec.user.uid = 1000;
         spec.mounts = vec![Mount {
             target: "/dev/termination-log".to_owned(),
-            source: Source::Bind(path.clone()),
+            source: MountSource::Bind(path.clone()),
             readonly: false,
             writable_submounts: false,
             within: None,

@@ -88,7 +88,7 @@ fn a_readonly_root_can_be_written_only_where_something_is_mounted() {
     spec.readonly_rootfs = true;
     spec.mounts = vec![sampan_shim::Mount {
         target: "/scratch".to_owned(),
-        source: sampan_shim::Source::Tmpfs { size: 1 << 20 },
+        source: sampan_shim::MountSource::Tmpfs { size: 1 << 20 },
         readonly: false,
         writable_submounts: false,
         within: None,

@@ -37,7 +37,7 @@ fn a_command_sees_what_its_container_sees() {
     spec.cwd = Some("/tmp".to_owned());
     spec.mounts.push(sampan_shim::Mount {
         target: "/tmp".to_owned(),
-        source: sampan_shim::Source::Tmpfs { size: 0 },
+        source: sampan_shim::MountSource::Tmpfs { size: 0 },
         readonly: false,
         writable_submounts: false,
         within: None,

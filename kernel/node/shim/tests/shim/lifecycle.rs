@@ -1,7 +1,7 @@
 //! Containers outlive the agent, and end with the shim.
 use crate::test_pod::{Pod, SHIM, exit_of, is_running, pod_with, start_pod, wait_for};
 use sampan_shim::{
-    Client, ClientError, ErrorKind, Mount, Phase, PodSpec, Request, Rootfs, ShimInfo, Source, client, launch,
+    Client, ClientError, ErrorKind, Mount, MountSource, Phase, PodSpec, Request, Rootfs, ShimInfo, client, launch,
     read_exit, sweep_cgroups,
 };
 use std::{
@@ -99,7 +99,7 @@ fn a_container_is_set_up_without_the_shims_descriptors() {
         // They mostly take long enough to look at the process meanwhile.
         let mounts = (0..2000).map(|number| Mount {
             target: format!("/tmp/{number}"),
-            source: Source::Tmpfs { size: 0 },
+            source: MountSource::Tmpfs { size: 0 },
             readonly: false,
             writable_submounts: false,
             within: None,

@@ -1,12 +1,12 @@
 //! Mounts of a container, and images with malicious links.
 use crate::test_pod::{pod_with_shared_mount, start_pod, wait_for};
-use sampan_shim::{Device, MAX_LAYERS, Mount, Propagation, Rootfs, Source};
+use sampan_shim::{Device, MAX_LAYERS, Mount, MountSource, Propagation, Rootfs};
 use std::{fs, os::unix::fs::symlink, path::Path};
 
 fn bind(source: &Path, target: &str, readonly: bool) -> Mount {
     Mount {
         target: target.to_owned(),
-        source: Source::Bind(source.to_owned()),
+        source: MountSource::Bind(source.to_owned()),
         readonly,
         writable_submounts: false,
         within: None,

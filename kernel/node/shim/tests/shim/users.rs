@@ -1,6 +1,6 @@
 //! Tests of pods with a user namespace.
 use crate::test_pod::{Pod, pod_with};
-use sampan_shim::{Mount, Propagation, Source, UserNamespaceSpec};
+use sampan_shim::{Mount, MountSource, Propagation, UserNamespaceSpec};
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 const FIRST_ID: u32 = 7 << 16;
@@ -18,7 +18,7 @@ fn start_pod() -> Option<Pod> {
 fn at_data(source: &Path) -> Mount {
     Mount {
         target: "/data".to_owned(),
-        source: Source::Bind(source.to_owned()),
+        source: MountSource::Bind(source.to_owned()),
         readonly: false,
         writable_submounts: false,
         within: None,

@@ -25,4 +25,4 @@ pub use error::CsiError;
 pub(crate) use mounts::create_dir;
 pub use node::{Csi, CsiConfig, Usage};
 pub use publication::{PodIdentity, unmount_all};
-pub use publish::{Published, Source};
+pub use publish::{CsiVolumeSource, Published};

@@ -35,7 +35,7 @@ const ATTACH_WAIT: Duration = Duration::from_secs(15);
 const MAX_POLL_DELAY: Duration = Duration::from_millis(500);
 
 /// The volume that a pod asks for.
-pub enum Source<'a> {
+pub enum CsiVolumeSource<'a> {
     Persistent {
         volume: &'a Object,
         claim: &'a str,
@@ -55,10 +55,10 @@ pub struct Published {
     pub needs_group: bool,
 }
 
-impl Source<'_> {
+impl CsiVolumeSource<'_> {
     fn record(self, pod: PodIdentity) -> Publication {
         let (name, claim, spec, read_only) = match self {
-            Source::Persistent {
+            CsiVolumeSource::Persistent {
                 volume,
                 claim,
                 read_only,
@@ -68,7 +68,7 @@ impl Source<'_> {
                 volume.field_value("spec"),
                 read_only,
             ),
-            Source::Inline { name, mut csi } => {
+            CsiVolumeSource::Inline { name, mut csi } => {
                 csi[CSIPersistentVolumeSource::VOLUME_HANDLE] =
                     format!("csi-{}", digest(&format!("{}{name}", pod.uid))).into();
                 csi[CSIPersistentVolumeSource::NODE_PUBLISH_SECRET_REF][SecretReference::NAMESPACE] =
@@ -93,7 +93,11 @@ impl Csi {
     ///
     /// # Errors
     /// If the driver is missing, refuses or fails, or the volume is not attached yet.
-    pub async fn publish(self: &Arc<Self>, pod: PodIdentity, source: Source<'_>) -> Result<Published, CsiError> {
+    pub async fn publish(
+        self: &Arc<Self>,
+        pod: PodIdentity,
+        source: CsiVolumeSource<'_>,
+    ) -> Result<Published, CsiError> {
         let mut record = source.record(pod);
         let driver = self.driver(record.driver()).await?;
         let described = self

@@ -1,6 +1,6 @@
 //! A stub resolver, by hosts(5) and resolv.conf(5). That of the C library can neither read other files than the node's nor
 //! choose the source address of its queries.
-use super::source::Source;
+use super::source::SourceAddresses;
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query, ResponseCode},
     rr::{Name, RecordType},
@@ -50,7 +50,7 @@ impl Resolver {
     }
 
     /// Returns at least one address. Servers are asked for the families that the source has, in its order.
-    pub async fn lookup(&self, source: &Source, name: &str) -> io::Result<Vec<IpAddr>> {
+    pub async fn lookup(&self, source: &SourceAddresses, name: &str) -> io::Result<Vec<IpAddr>> {
         if let Ok(address) = name.trim_matches(['[', ']']).parse() {
             return Ok(vec![address]);
         }
@@ -92,7 +92,7 @@ impl Resolver {
     }
 
     /// Returns the first definite answer, or else the last failure that a server has reported.
-    async fn ask(&self, source: &Source, question: Query) -> io::Result<Message> {
+    async fn ask(&self, source: &SourceAddresses, question: Query) -> io::Result<Message> {
         let mut query = Message::new(rand::random(), MessageType::Query, OpCode::Query);
         query.metadata.recursion_desired = true;
         query.queries.push(question);
@@ -112,7 +112,7 @@ impl Resolver {
 }
 
 /// Sends a query by UDP, and again by TCP if the answer is truncated.
-async fn exchange(source: &Source, server: SocketAddr, query: &Message) -> io::Result<Message> {
+async fn exchange(source: &SourceAddresses, server: SocketAddr, query: &Message) -> io::Result<Message> {
     let parse = |bytes: &[u8]| {
         let answer = Message::from_vec(bytes).ok();
         let answer = answer.filter(|answer| answer.metadata.id == query.metadata.id && answer.queries == query.queries);
@@ -159,7 +159,7 @@ mod tests {
                 server.send_to(&message.to_vec().unwrap(), client).await.unwrap();
             }
         });
-        let source = Source(vec![[127, 0, 0, 7].into()]);
+        let source = SourceAddresses(vec![[127, 0, 0, 7].into()]);
         assert_eq!(resolver.lookup(&source, "web").await.unwrap(), source.0);
         assert_eq!(
             resolver.lookup(&source, "ALIAS").await.unwrap(),

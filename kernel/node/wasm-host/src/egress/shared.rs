@@ -2,7 +2,7 @@
 //! pod's own, by which NetworkPolicies know it.
 //!
 //! Keeps the invariant N23 of `docs/internals/node.md`.
-use super::{resolver::Resolver, source::Source};
+use super::{resolver::Resolver, source::SourceAddresses};
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
@@ -28,7 +28,7 @@ pub struct Dormant {
 }
 
 pub struct SharedNetwork {
-    source: Source,
+    source: SourceAddresses,
     resolver: Resolver,
 }
 
@@ -38,7 +38,7 @@ impl SharedNetwork {
         if !pod.addresses.is_empty() {
             let read = |name: &str| fs::read_to_string(pod.etc.join(name));
             let resolver = Resolver::new(read("hosts")?, &read("resolv.conf")?);
-            let source = Source(pod.addresses.clone());
+            let source = SourceAddresses(pod.addresses.clone());
             OF_PROCESS.get_or_init(|| SharedNetwork { source, resolver });
         }
         Ok(())
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_guest_has_only_its_own_address() {
         let network = SharedNetwork {
-            source: Source(vec![[10, 0, 0, 2].into()]),
+            source: SourceAddresses(vec![[10, 0, 0, 2].into()]),
             resolver: Resolver::new(String::new(), ""),
         };
         for (address, usage, allowed) in [

@@ -6,9 +6,9 @@ use std::{
 use tokio::net::{TcpSocket, TcpStream};
 
 /// The addresses of a pod, at most one of each family.
-pub(super) struct Source(pub Vec<IpAddr>);
+pub(super) struct SourceAddresses(pub Vec<IpAddr>);
 
-impl Source {
+impl SourceAddresses {
     /// Returns the address of the same family as `other`, with the port 0.
     pub fn towards(&self, other: IpAddr) -> io::Result<SocketAddr> {
         let own = self.0.iter().find(|own| own.is_ipv4() == other.is_ipv4());

@@ -1,13 +1,13 @@
 //! Buckets in Redis or Valkey. A key is stored as `BUCKET:KEY`. All instances share one connection.
 use super::{Change, Error, PAGE_KEYS, Page};
-use crate::redis_connection::{Access, Server};
+use crate::redis_connection::{Access, RedisServer};
 use redis::{Cmd, FromRedisValue, RedisError, aio::MultiplexedConnection, cmd};
 
 /// Sets a key to the first argument if its value is the second, or if there is neither a value nor a second argument.
 const SWAP: &str = "if redis.call('GET', KEYS[1]) ~= (ARGV[2] or false) then return 0 end redis.call('SET', KEYS[1], ARGV[1]) return 1";
 
 pub(crate) struct Redis {
-    server: Server,
+    server: RedisServer,
 }
 
 impl From<RedisError> for Error {
@@ -26,7 +26,7 @@ impl Redis {
         let invalid = "the URL of the key-value store is invalid: write redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], \
                        or rediss:// for TLS";
         Ok(Redis {
-            server: Server::new(url.trim()).ok_or_else(|| Error::Other(invalid.to_owned()))?,
+            server: RedisServer::new(url.trim()).ok_or_else(|| Error::Other(invalid.to_owned()))?,
         })
     }
 

@@ -1,6 +1,6 @@
 //! Serves one connection, by HTTP/1.1 or by HTTP/2 with prior knowledge. If a body fails, the client sees no end of it:
 //! the connection is closed without the last chunk, or the stream is reset.
-use super::{late_error::LateError, request::Server, unread_body::DiscardOnDrop};
+use super::{late_error::LateError, request::WasmServer, unread_body::DiscardOnDrop};
 use futures::FutureExt;
 use http_body_util::{BodyExt, Empty};
 use hyper::{
@@ -47,7 +47,7 @@ pub(super) async fn ended(stopped: &mut watch::Receiver<()>) {
 }
 
 /// Serves until the client closes the connection, or until `stopped` changes and the open requests have ended.
-pub(super) async fn serve(stream: TcpStream, server: Arc<Server>, mut stopped: watch::Receiver<()>) {
+pub(super) async fn serve(stream: TcpStream, server: Arc<WasmServer>, mut stopped: watch::Receiver<()>) {
     // Responses should not wait for more data.
     let _ = stream.set_nodelay(true);
     let first = tokio::select! {
@@ -81,7 +81,7 @@ fn for_wasi(request: Request<impl Body<Data = Bytes, Error = hyper::Error> + Sen
 
 async fn serve_http1(
     mut stream: TcpStream,
-    server: Arc<Server>,
+    server: Arc<WasmServer>,
     closing: Pin<&mut impl Future<Output = ()>>,
     stopping: watch::Receiver<()>,
 ) -> hyper::Result<()> {
@@ -114,7 +114,7 @@ async fn serve_http1(
 
 async fn serve_http2(
     stream: TcpStream,
-    server: Arc<Server>,
+    server: Arc<WasmServer>,
     closing: Pin<&mut impl Future<Output = ()>>,
 ) -> hyper::Result<()> {
     let client = client_of(&stream);

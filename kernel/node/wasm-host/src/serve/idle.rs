@@ -1,7 +1,7 @@
 //! Decides when a dormant server ends. It accepts connections until then, so none waits for others to close.
 //!
 //! Keeps the invariant N21 of `docs/internals/node.md`.
-use super::request::Server;
+use super::request::WasmServer;
 use crate::{egress::shared::Dormant, requests::CountsFile};
 use std::{
     future::pending,
@@ -18,7 +18,7 @@ const UNUSED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns once the idle time is over, and no request and no connection is left. A change of `close` closes connections,
 /// each of which has a receiver. This must be polled before the first is accepted.
 pub(super) async fn until_unused(
-    server: &Server,
+    server: &WasmServer,
     dormant: Option<&Dormant>,
     counts: Option<&CountsFile>,
     close: &watch::Sender<()>,

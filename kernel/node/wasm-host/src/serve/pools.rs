@@ -5,7 +5,7 @@ use crate::{
     engine::{HostEngine, Needs, Pool},
     error::WorkloadError,
     program::Program,
-    spec::Source,
+    spec::ComponentFile,
 };
 use sampan_sandbox::Compiler;
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -21,12 +21,12 @@ pub(super) struct Pools {
     slots: Arc<Semaphore>,
     large: Expiring<OnceCell<Vec<Program>>>,
     large_pool: Pool,
-    sources: Vec<Source>,
+    sources: Vec<ComponentFile>,
     cache: Option<PathBuf>,
 }
 
 /// The room for one instance. It must outlive the instance's store.
-pub(super) struct Slot {
+pub(super) struct InstanceSlot {
     pub program: Program,
     _small: Option<OwnedSemaphorePermit>,
     _large: Option<Arc<OnceCell<Vec<Program>>>>,
@@ -34,7 +34,7 @@ pub(super) struct Slot {
 
 impl Pools {
     /// `small` has the programs of `sources`. At most `instances` exist at a time.
-    pub fn new(small: Vec<Program>, sources: Vec<Source>, cache: Option<PathBuf>, instances: u32) -> Self {
+    pub fn new(small: Vec<Program>, sources: Vec<ComponentFile>, cache: Option<PathBuf>, instances: u32) -> Self {
         let needs = small
             .iter()
             .fold(Needs::default(), |most, program| most.max(program.needs));
@@ -58,9 +58,9 @@ impl Pools {
     ///
     /// # Errors
     /// If the second pool cannot be created.
-    pub async fn reserve(&self, route: usize) -> Result<Slot, WorkloadError> {
+    pub async fn reserve(&self, route: usize) -> Result<InstanceSlot, WorkloadError> {
         if let Ok(permit) = self.slots.clone().try_acquire_owned() {
-            return Ok(Slot {
+            return Ok(InstanceSlot {
                 program: self.small[route].clone(),
                 _small: Some(permit),
                 _large: None,
@@ -79,7 +79,7 @@ impl Pools {
             loaded.await.map_err(|error| WorkloadError::System(error.into()))?
         });
         let program = programs.await?[route].clone();
-        Ok(Slot {
+        Ok(InstanceSlot {
             program,
             _small: None,
             _large: Some(large),

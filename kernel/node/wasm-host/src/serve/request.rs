@@ -52,7 +52,7 @@ type Handled = Option<Result<(), Failure>>;
 const MIN_KEEP_ALIVE_MS: u64 = 5000;
 
 /// A running server.
-pub(super) struct Server {
+pub(super) struct WasmServer {
     /// False if each response of HTTP/1 ends its connection.
     pub keeps_alive: bool,
     /// None: one component handles all requests.
@@ -66,7 +66,7 @@ pub(super) struct Server {
     pub counters: Counters,
 }
 
-impl Server {
+impl WasmServer {
     /// `programs` are those of the specification's sources.
     ///
     /// # Errors
@@ -95,7 +95,7 @@ impl Server {
             .transpose()?;
         let deadline = spec.request_timeout();
         let turns = Turns::new(spec.concurrent_requests(), router.is_some(), deadline);
-        Ok(Arc::new_cyclic(|own: &Weak<Server>| Server {
+        Ok(Arc::new_cyclic(|own: &Weak<WasmServer>| WasmServer {
             keeps_alive: keeps_alive(spec.dormant.as_ref()),
             handlers: Handlers {
                 settings,
@@ -249,7 +249,7 @@ impl Server {
     }
 }
 
-impl Application for Server {
+impl Application for WasmServer {
     fn call(self: Arc<Self>, component: Option<String>, mut request: Request<WasiBody>) -> Responding {
         let route = self.router.as_ref().and_then(|router| match &component {
             Some(id) => router.route_to(id, &mut request),

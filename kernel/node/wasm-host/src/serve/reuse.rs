@@ -1,5 +1,5 @@
 //! Keeps instances for further requests. Programs for WASI 0.3 expect that; those for 0.2 do not, unless the pod says so.
-use super::pools::Slot;
+use super::pools::InstanceSlot;
 use crate::host::Host;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub(super) struct Instance {
     /// Requests that it has handled.
     pub requests: u32,
     /// Dropped after the store.
-    pub slot: Slot,
+    pub slot: InstanceSlot,
 }
 
 impl Instance {

@@ -1,5 +1,5 @@
 //! The request that a spare sends to a sample component, so that the first request of its pod causes few page faults.
-use super::{MainThread, connection::serve, request::Server, threads::Threads};
+use super::{MainThread, connection::serve, request::WasmServer, threads::Threads};
 use crate::{program::Program, spec::WorkloadSpec};
 use std::{
     io::{self, Read, Write},
@@ -21,7 +21,7 @@ impl MainThread {
         socket.set_nonblocking(true)?;
         client.write_all(REQUEST)?;
         self.runtime.block_on(async {
-            let server = Server::new(programs, spec, Threads::busy_if(|| false)).map_err(io::Error::other)?;
+            let server = WasmServer::new(programs, spec, Threads::busy_if(|| false)).map_err(io::Error::other)?;
             let (stream, (_stop, stopped)) = (TcpStream::from_std(OwnedFd::from(socket).into())?, watch::channel(()));
             serve(stream, server.clone(), stopped).await;
             while Arc::strong_count(&server) > 1 {

@@ -7,7 +7,7 @@ use wasmtime::component::{ComponentType, Lift, Linker, WasmStr};
 #[component(enum)]
 #[repr(u8)]
 #[allow(dead_code)] // Wasmtime makes a variant from its number.
-enum Level {
+enum LogLevel {
     #[component(name = "trace")]
     Trace,
     #[component(name = "debug")]
@@ -27,19 +27,22 @@ const LABELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "CRITICAL"
 pub(super) fn link(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     for name in ["wasi:logging/logging", "wasi:logging/logging@0.1.0-draft"] {
         let mut interface = linker.instance(name)?;
-        interface.func_wrap("log", |store, (level, context, message): (Level, WasmStr, WasmStr)| {
-            let context = context.to_str(&store)?;
-            let message = message.to_str(&store)?;
-            let separator = if context.is_empty() { "" } else { ": " };
-            let line = format!(
-                "{} {context}{separator}{}\n",
-                LABELS[level as usize],
-                message.trim_end()
-            );
-            // A log that cannot be written does not stop the workload.
-            let _ = std::io::stderr().write_all(line.as_bytes());
-            Ok(())
-        })?;
+        interface.func_wrap(
+            "log",
+            |store, (level, context, message): (LogLevel, WasmStr, WasmStr)| {
+                let context = context.to_str(&store)?;
+                let message = message.to_str(&store)?;
+                let separator = if context.is_empty() { "" } else { ": " };
+                let line = format!(
+                    "{} {context}{separator}{}\n",
+                    LABELS[level as usize],
+                    message.trim_end()
+                );
+                // A log that cannot be written does not stop the workload.
+                let _ = std::io::stderr().write_all(line.as_bytes());
+                Ok(())
+            },
+        )?;
     }
     Ok(())
 }

@@ -63,24 +63,32 @@ pub struct Counters {
 }
 
 /// Counts a request until it is dropped.
-pub struct Slot(Arc<Counters>, Client);
+pub struct CountedRequest(Arc<Counters>, Client);
 
 impl Counters {
-    pub fn count(self: &Arc<Self>, client: &Client, limits: &Limits, now: Instant) -> Result<Option<Slot>, Exceeded> {
-        let slot = limits.connections.map(|max| self.slot(client, max)).transpose()?;
+    pub fn count(
+        self: &Arc<Self>,
+        client: &Client,
+        limits: &Limits,
+        now: Instant,
+    ) -> Result<Option<CountedRequest>, Exceeded> {
+        let counted = limits
+            .connections
+            .map(|max| self.count_request(client, max))
+            .transpose()?;
         if !limits.rates.is_empty() {
             self.count_rates(client, &limits.rates, now)?;
         }
-        Ok(slot)
+        Ok(counted)
     }
 
-    fn slot(self: &Arc<Self>, client: &Client, max: u32) -> Result<Slot, Exceeded> {
+    fn count_request(self: &Arc<Self>, client: &Client, max: u32) -> Result<CountedRequest, Exceeded> {
         let mut active = self.active.lock();
         if active.get(client).copied().unwrap_or(0) >= max {
             return Err(Exceeded::Requests(Duration::ZERO));
         }
         *active.entry(client.clone()).or_default() += 1;
-        Ok(Slot(self.clone(), client.clone()))
+        Ok(CountedRequest(self.clone(), client.clone()))
     }
 
     /// A request that one rate refuses counts for none.
@@ -103,7 +111,7 @@ impl Counters {
     }
 }
 
-impl Drop for Slot {
+impl Drop for CountedRequest {
     fn drop(&mut self) {
         let mut active = self.0.active.lock();
         match active.get_mut(&self.1) {
@@ -180,8 +188,8 @@ mod tests {
             ..Limits::default()
         };
         let counters = Arc::new(Counters::default());
-        let slots = [1, 1, 2].map(|number| counters.count(&client(number), &limits, Instant::now()));
-        assert_eq!(slots.map(|slot| slot.is_ok()), [true, false, true]);
+        let counts = [1, 1, 2].map(|number| counters.count(&client(number), &limits, Instant::now()));
+        assert_eq!(counts.map(|counted| counted.is_ok()), [true, false, true]);
         assert!(counters.active.lock().is_empty());
     }
 }
