@@ -64,7 +64,7 @@ fn slot_wants(slot: &Slot<Instance>, call: AdmissionCall, request: &Request<'_>,
         let plugin = state.get(&Key::new(plugin::RESOURCE, "", name));
         plugin.is_some_and(|plugin| may_want(&plugin, request))
     };
-    slot.not_loaded().is_some_and(is_owed_to) || slot.members().any(|member| wants(&member.loaded, call, request))
+    slot.not_loaded().is_some_and(is_owed_to) || slot.plugins().any(|plugin| wants(&plugin.loaded, call, request))
 }
 
 /// Returns whether a plugin that is not loaded may want a request. Without the resources in its status, it may want any.
@@ -196,10 +196,10 @@ pub fn ask(
     slot.check_loaded()?;
 
     let ask = |plugin: Option<&Instances<Instance>>| {
-        let Some(plugin) = plugin.filter(|plugin| wants(&plugin.member().loaded, call, review.request)) else {
+        let Some(plugin) = plugin.filter(|plugin| wants(&plugin.loaded_plugin().loaded, call, review.request)) else {
             return Ok(AdmissionResponse::default());
         };
-        let context = context(&plugin.member().name, &plugin.member().loaded, review);
+        let context = context(&plugin.loaded_plugin().name, &plugin.loaded_plugin().loaded, review);
         plugin.call(|instance| instance.0.review(call, given, context))
     };
     // The last good policy may be laxer, so only a user who could roll back by a command can do so by failures. Controllers write

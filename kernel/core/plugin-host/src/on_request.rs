@@ -43,19 +43,19 @@ pub trait RequestWorld: Sized {
 
 /// A plugin and its idle instances.
 pub struct Instances<P> {
-    member: LoadedPlugin,
+    plugin: LoadedPlugin,
     idle: Mutex<Vec<P>>,
 }
 
 impl<P: RequestWorld> Instances<P> {
-    pub fn member(&self) -> &LoadedPlugin {
-        &self.member
+    pub fn loaded_plugin(&self) -> &LoadedPlugin {
+        &self.plugin
     }
 
     /// Calls an idle instance or a new one. An instance that fails is dropped.
     pub fn call<T>(&self, call: impl FnOnce(&mut P) -> Result<T, CallError>) -> Result<T, CallError> {
         let idle = self.idle.lock().pop();
-        let mut instance = idle.map_or_else(|| P::instantiate(&self.member.loaded), Ok)?;
+        let mut instance = idle.map_or_else(|| P::instantiate(&self.plugin.loaded), Ok)?;
         let answer = call(&mut instance);
         if answer.is_ok() {
             self.idle.lock().push(instance);
@@ -100,13 +100,16 @@ impl<P> Slot<P> {
     }
 
     /// Returns the active plugin and the shadow.
-    pub fn members(&self) -> impl Iterator<Item = &LoadedPlugin> {
-        self.active.iter().chain(&self.shadow).map(|plugin| &plugin.member)
+    pub fn plugins(&self) -> impl Iterator<Item = &LoadedPlugin> {
+        self.active
+            .iter()
+            .chain(&self.shadow)
+            .map(|instances| &instances.plugin)
     }
 
     /// Returns the name of the active plugin.
     pub fn name(&self) -> &str {
-        self.active.as_ref().map_or(&self.slot, |active| &active.member.name)
+        self.active.as_ref().map_or(&self.slot, |active| &active.plugin.name)
     }
 }
 
@@ -181,11 +184,11 @@ impl<P: RequestWorld> RequestPlugins<P> {
                 continue;
             }
 
-            let instances = |member: LoadedPlugin, kept: Option<&Arc<Instances<P>>>| {
-                kept.filter(|kept| kept.member == member).cloned().unwrap_or_else(|| {
-                    member.comparison.lock().begin();
+            let instances = |plugin: LoadedPlugin, kept: Option<&Arc<Instances<P>>>| {
+                kept.filter(|kept| kept.plugin == plugin).cloned().unwrap_or_else(|| {
+                    plugin.comparison.lock().begin();
                     Arc::new(Instances {
-                        member,
+                        plugin,
                         idle: Mutex::default(),
                     })
                 })
@@ -195,10 +198,10 @@ impl<P: RequestWorld> RequestPlugins<P> {
             slots.push(Arc::new(Slot {
                 active: assigned
                     .active
-                    .map(|member| instances(member, former.and_then(|former| former.active.as_ref()))),
+                    .map(|plugin| instances(plugin, former.and_then(|former| former.active.as_ref()))),
                 shadow: assigned
                     .shadow
-                    .map(|member| instances(member, former.and_then(|former| former.shadow.as_ref()))),
+                    .map(|plugin| instances(plugin, former.and_then(|former| former.shadow.as_ref()))),
                 has_last_good: assigned.last_good.is_some(),
                 failure,
                 slot,
@@ -281,7 +284,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
         if let (Err(error), Some(active)) = (&answer, &slot.active) {
             // Without a last good plugin the failing one stays active: a user who can make it fail must not be able to switch
             // it off.
-            self.failed(&active.member, error, slot.has_last_good && may_roll_back());
+            self.failed(&active.plugin, error, slot.has_last_good && may_roll_back());
         }
 
         if let Some((shadow, term)) = slot
@@ -291,12 +294,12 @@ impl<P: RequestWorld> RequestPlugins<P> {
         {
             let (other, its_side) = timed(Some(shadow));
             if let Err(error) = &other {
-                self.failed(&shadow.member, error, true);
+                self.failed(&shadow.plugin, error, true);
             }
 
-            let mut comparison = shadow.member.comparison.lock();
+            let mut comparison = shadow.plugin.comparison.lock();
             let at_ms = self.replica.now_millis();
-            let comparison = comparison.against(slot.active.as_ref().map(|active| &active.member), term, at_ms);
+            let comparison = comparison.against(slot.active.as_ref().map(|active| &active.plugin), term, at_ms);
             comparison.sides(side, its_side);
             // The numbers only say whether the answers are the same.
             if comparison.count(1, 1 + u32::from(answer.as_ref().ok() != other.as_ref().ok())) {
@@ -309,17 +312,17 @@ impl<P: RequestWorld> RequestPlugins<P> {
         answer
     }
 
-    fn failed(&self, member: &LoadedPlugin, error: &CallError, may_roll_back: bool) {
+    fn failed(&self, plugin: &LoadedPlugin, error: &CallError, may_roll_back: bool) {
         let Some(term) = self.leadership.borrow().filter(|_| may_roll_back) else {
             return self.events.warning(
-                &Key::new(plugin::RESOURCE, "", &member.name),
+                &Key::new(plugin::RESOURCE, "", &plugin.name),
                 "PluginFailed",
                 &error.to_string(),
             );
         };
         let registry = self.registry.clone();
-        let member = member.clone();
+        let plugin = plugin.clone();
         let error = error.clone();
-        tokio::task::spawn_blocking(move || drop(registry.failed(Some(term), &member, &error)));
+        tokio::task::spawn_blocking(move || drop(registry.failed(Some(term), &plugin, &error)));
     }
 }

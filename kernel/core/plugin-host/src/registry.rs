@@ -164,7 +164,7 @@ impl PluginRegistry {
     #[must_use]
     pub fn fork(&self, replica: ReplicaHandle, events: EventRecorder) -> Self {
         let mut loaded = self.loaded.lock().clone();
-        loaded.values_mut().for_each(|(_, member)| *member = member.fork());
+        loaded.values_mut().for_each(|(_, plugin)| *plugin = plugin.fork());
         PluginRegistry {
             defaults: self.defaults.iter().map(DefaultPlugin::fork).collect(),
             builtins: self.builtins.clone(),
@@ -285,11 +285,11 @@ impl PluginRegistry {
         for (object, spec) in specs {
             let name = &object.metadata.name;
             let owner = name.strip_suffix(plugin::PREVIOUS_SUFFIX);
-            if let Some(mut member) = owner.and_then(|owner| self.loaded(owner, spec))
+            if let Some(mut plugin) = owner.and_then(|owner| self.loaded(owner, spec))
                 && self.loaded(name, spec).is_none()
             {
-                member.name.clone_from(name);
-                self.loaded.lock().insert(name.clone(), (spec.clone(), member));
+                plugin.name.clone_from(name);
+                self.loaded.lock().insert(name.clone(), (spec.clone(), plugin));
             }
         }
     }
@@ -304,16 +304,16 @@ impl PluginRegistry {
             let fills = |spec: &PluginSpec| spec.world == world && spec.slot == slot && spec.mode == mode;
             let mut of_slot = specs.iter().filter(|(_, spec)| fills(spec));
             of_slot.find_map(|(object, spec)| {
-                let member = self.loaded(&object.metadata.name, spec)?;
-                Some((member, object.metadata.generation))
+                let plugin = self.loaded(&object.metadata.name, spec)?;
+                Some((plugin, object.metadata.generation))
             })
         };
 
         let (active, generation) = in_mode(Mode::Active).unzip();
         let assignment = SlotAssignment {
             active: active.or_else(|| self.default_of(world, slot, specs.iter().map(|(_, spec)| spec))),
-            shadow: in_mode(Mode::Shadow).map(|(member, _)| member),
-            last_good: in_mode(Mode::LastGood).map(|(member, _)| member),
+            shadow: in_mode(Mode::Shadow).map(|(plugin, _)| plugin),
+            last_good: in_mode(Mode::LastGood).map(|(plugin, _)| plugin),
             generation,
             term,
         };
@@ -340,8 +340,8 @@ impl PluginRegistry {
     fn loaded(&self, name: &str, spec: &PluginSpec) -> Option<LoadedPlugin> {
         let same = |old: &PluginSpec| old.digest == spec.digest && old.config == spec.config && old.world == spec.world;
         let loaded = self.loaded.lock();
-        let (_, member) = loaded.get(name).filter(|(old, _)| same(old))?;
-        Some(member.clone())
+        let (_, plugin) = loaded.get(name).filter(|(old, _)| same(old))?;
+        Some(plugin.clone())
     }
 
     fn load(&self, object: &Object, spec: &PluginSpec) -> Result<(), LoadFailure> {
@@ -368,14 +368,14 @@ impl PluginRegistry {
         };
         tracing::info!(plugin = name, digest, elapsed = ?started.elapsed(), "loaded a plugin");
 
-        let member = LoadedPlugin {
+        let plugin = LoadedPlugin {
             name: name.clone(),
             digest,
             loaded: Arc::new(loaded),
             is_default: false,
             comparison: Arc::default(),
         };
-        self.loaded.lock().insert(name.clone(), (spec.clone(), member));
+        self.loaded.lock().insert(name.clone(), (spec.clone(), plugin));
         self.load_failures.lock().remove(name);
         Ok(())
     }
@@ -416,9 +416,9 @@ impl PluginRegistry {
     }
 
     /// Returns a plugin that is loaded here.
-    pub fn member(&self, name: &str) -> Option<LoadedPlugin> {
+    pub fn loaded_plugin(&self, name: &str) -> Option<LoadedPlugin> {
         let loaded = self.loaded.lock();
-        loaded.get(name).map(|(_, member)| member.clone())
+        loaded.get(name).map(|(_, plugin)| plugin.clone())
     }
 
     /// Stops compiling and loading plugins.
@@ -429,9 +429,9 @@ impl PluginRegistry {
     /// Returns the figures of a plugin that is loaded here.
     pub fn figures(&self, name: &str) -> Option<PluginFigures> {
         let loaded = self.loaded.lock();
-        let (_, member) = loaded.get(name)?;
-        let figures = member.loaded.figures();
-        let tally = member.comparison.lock().tally();
+        let (_, plugin) = loaded.get(name)?;
+        let figures = plugin.loaded.figures();
+        let tally = plugin.comparison.lock().tally();
         Some(PluginFigures {
             calls: figures.calls,
             traps: figures.traps,

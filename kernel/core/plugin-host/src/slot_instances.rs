@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 /// An instance of a plugin.
 pub struct SlotInstance<P> {
-    pub member: LoadedPlugin,
+    pub plugin: LoadedPlugin,
     pub instance: P,
 }
 
@@ -77,13 +77,13 @@ impl<P> SlotInstances<P> {
         make: impl FnOnce(&LoadedPlugin) -> Result<P, CallError>,
         ask: impl FnOnce(&mut P) -> Result<R, CallError>,
     ) -> Option<R> {
-        let member = self.last_good()?;
-        let mut instance = match self.previous.take_if(|running| running.member == member) {
+        let plugin = self.last_good()?;
+        let mut instance = match self.previous.take_if(|running| running.plugin == plugin) {
             Some(running) => running.instance,
-            None => make(&member).ok()?,
+            None => make(&plugin).ok()?,
         };
         let answer = ask(&mut instance).ok()?;
-        self.previous = Some(SlotInstance { member, instance });
+        self.previous = Some(SlotInstance { plugin, instance });
         Some(answer)
     }
 
@@ -107,7 +107,7 @@ impl<P> SlotInstances<P> {
         let mut left = None;
         for (role, wanted) in [(Role::Active, active), (Role::Shadow, shadow)] {
             let excluded = wanted.as_ref().is_some_and(|wanted| self.excluded.contains(wanted));
-            let current = self.at_mut(role).as_ref().map(|running| &running.member);
+            let current = self.at_mut(role).as_ref().map(|running| &running.plugin);
             if current != wanted.as_ref() && !excluded {
                 if let (Role::Shadow, Some(wanted)) = (role, &wanted) {
                     wanted.comparison.lock().begin();
@@ -116,14 +116,14 @@ impl<P> SlotInstances<P> {
                 if matches!(role, Role::Active) {
                     left = before;
                 }
-                let running = wanted.and_then(|member| self.instance_of(member, &mut make));
+                let running = wanted.and_then(|plugin| self.instance_of(plugin, &mut make));
                 *self.at_mut(role) = running;
             }
         }
 
         self.previous = left
             .or_else(|| self.previous.take())
-            .filter(|running| last_good.as_ref() == Some(&running.member));
+            .filter(|running| last_good.as_ref() == Some(&running.plugin));
         if is_changed {
             self.report_active();
         }
@@ -137,12 +137,12 @@ impl<P> SlotInstances<P> {
             term,
             ..
         } = self.assignment.borrow().clone();
-        let decides = self.active.as_ref().map(|running| &running.member);
-        if let (Some(term), Some(generation), Some(member)) = (term, generation, decides)
+        let decides = self.active.as_ref().map(|running| &running.plugin);
+        if let (Some(term), Some(generation), Some(plugin)) = (term, generation, decides)
             && self.may_decide()
-            && active.as_ref() == Some(member)
+            && active.as_ref() == Some(plugin)
         {
-            self.registry.decides(term, &member.name, generation);
+            self.registry.decides(term, &plugin.name, generation);
         }
     }
 
@@ -167,7 +167,7 @@ impl<P> SlotInstances<P> {
         loop {
             match self.ask_once(role, &mut ask)? {
                 Ok(answer) => return Some(answer),
-                Err((member, error)) => self.replace_failed(role, member, &error, &mut make),
+                Err((plugin, error)) => self.replace_failed(role, plugin, &error, &mut make),
             }
         }
     }
@@ -182,21 +182,21 @@ impl<P> SlotInstances<P> {
     ) {
         let Some(running) = self.active.take() else { return };
         if let Some(term) = self.term {
-            self.registry.count_refused_bindings(term, &running.member.name, count);
+            self.registry.count_refused_bindings(term, &running.plugin.name, count);
         }
-        self.replace_failed(Role::Active, running.member, error, &mut make);
+        self.replace_failed(Role::Active, running.plugin, error, &mut make);
     }
 
     /// Fills a role after a failure: with a fresh instance of the same plugin, or with its successor.
     fn replace_failed(
         &mut self,
         role: Role,
-        member: LoadedPlugin,
+        plugin: LoadedPlugin,
         error: &CallError,
         make: &mut impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
     ) {
-        let next = self.after(member, error);
-        let running = next.and_then(|member| self.instance_of(member, make));
+        let next = self.after(plugin, error);
+        let running = next.and_then(|plugin| self.instance_of(plugin, make));
         *self.at_mut(role) = running;
     }
 
@@ -212,7 +212,7 @@ impl<P> SlotInstances<P> {
                 *self.at_mut(role) = Some(running);
                 Some(Ok(answer))
             }
-            Err(error) => Some(Err((running.member, error))),
+            Err(error) => Some(Err((running.plugin, error))),
         }
     }
 
@@ -220,10 +220,10 @@ impl<P> SlotInstances<P> {
     pub fn restart(
         &mut self,
         role: Role,
-        member: LoadedPlugin,
+        plugin: LoadedPlugin,
         mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
     ) {
-        let running = self.instance_of(member, &mut make);
+        let running = self.instance_of(plugin, &mut make);
         *self.at_mut(role) = running;
     }
 
@@ -231,13 +231,13 @@ impl<P> SlotInstances<P> {
     pub fn exclude_plugin(
         &mut self,
         role: Role,
-        member: LoadedPlugin,
+        plugin: LoadedPlugin,
         error: &CallError,
         mut make: impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
     ) {
-        let next = self.registry.give_up(self.term, &member, error);
-        self.excluded.push(member);
-        let running = next.and_then(|member| self.instance_of(member, &mut make));
+        let next = self.registry.give_up(self.term, &plugin, error);
+        self.excluded.push(plugin);
+        let running = next.and_then(|plugin| self.instance_of(plugin, &mut make));
         *self.at_mut(role) = running;
     }
 
@@ -257,30 +257,30 @@ impl<P> SlotInstances<P> {
     /// Returns an instance of a plugin, kept or new, or of its successor if none can be created.
     fn instance_of(
         &mut self,
-        member: LoadedPlugin,
+        plugin: LoadedPlugin,
         make: &mut impl FnMut(&LoadedPlugin) -> Result<P, CallError>,
     ) -> Option<SlotInstance<P>> {
-        let mut next = Some(member);
-        while let Some(member) = next {
-            let is_it = |running: &mut SlotInstance<P>| running.member == member;
+        let mut next = Some(plugin);
+        while let Some(plugin) = next {
+            let is_it = |running: &mut SlotInstance<P>| running.plugin == plugin;
             let known = self.previous.take_if(is_it).or_else(|| self.shadow.take_if(is_it));
             if known.is_some() {
                 return known;
             }
-            match make(&member) {
-                Ok(instance) => return Some(SlotInstance { member, instance }),
-                Err(error) => next = self.after(member, &error),
+            match make(&plugin) {
+                Ok(instance) => return Some(SlotInstance { plugin, instance }),
+                Err(error) => next = self.after(plugin, &error),
             }
         }
         None
     }
 
     /// Returns the successor of a plugin that failed: the plugin itself, until the circuit breaker opens.
-    fn after(&mut self, member: LoadedPlugin, error: &CallError) -> Option<LoadedPlugin> {
-        match self.registry.failed(self.term, &member, error) {
-            FailureAction::TryAgain => Some(member),
+    fn after(&mut self, plugin: LoadedPlugin, error: &CallError) -> Option<LoadedPlugin> {
+        match self.registry.failed(self.term, &plugin, error) {
+            FailureAction::TryAgain => Some(plugin),
             FailureAction::RolledBack(next) => {
-                self.excluded.push(member);
+                self.excluded.push(plugin);
                 next
             }
         }

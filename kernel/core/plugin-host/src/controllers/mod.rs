@@ -81,7 +81,7 @@ pub struct ControllerLoop {
 
 /// Returns the function that creates instances.
 fn instance_factory(replica: &ReplicaHandle) -> impl Fn(&LoadedPlugin) -> Result<Instance, CallError> {
-    move |member: &LoadedPlugin| Instance::make(member, &replica.snapshot(), replica.now_millis())
+    move |plugin: &LoadedPlugin| Instance::make(plugin, &replica.snapshot(), replica.now_millis())
 }
 
 impl PolicyHandler for ControllerLoop {
@@ -97,11 +97,11 @@ impl PolicyHandler for ControllerLoop {
         self.reads.clear();
         // Changes of the Plugin objects may have been missed.
         for running in self.instances.all() {
-            let settings = Settings::of_member(&running.member, state);
+            let settings = Settings::of_loaded(&running.plugin, state);
             running.instance.restrict(settings.access);
         }
-        if let Some((_, member)) = &self.adopted {
-            self.throttle.set_limits(Settings::of_member(member, state).limits);
+        if let Some((_, plugin)) = &self.adopted {
+            self.throttle.set_limits(Settings::of_loaded(plugin, state).limits);
         }
     }
 
@@ -147,13 +147,13 @@ impl PolicyHandler for ControllerLoop {
     fn sync_plugins(&mut self, term: Option<u64>) {
         self.instances.apply_assignment(term, instance_factory(&self.replica));
         let active = self.instances.active.as_mut();
-        let now = term.zip(active.as_ref().map(|running| running.member.clone()));
+        let now = term.zip(active.as_ref().map(|running| running.plugin.clone()));
 
         if self.adopted != now {
             let state = self.replica.snapshot();
             let limits = now
                 .as_ref()
-                .and_then(|(_, member)| Settings::of_member(member, &state).limits);
+                .and_then(|(_, plugin)| Settings::of_loaded(plugin, &state).limits);
             // Without leadership no keys are kept: they would only become outdated.
             self.queue = WorkQueue::default();
             self.reads = ReadIndex::default();
@@ -293,10 +293,10 @@ impl ControllerLoop {
     }
 
     fn origin(&self, key: &Key) -> Origin {
-        let member = self.adopted.as_ref().map(|(_, member)| member);
+        let plugin = self.adopted.as_ref().map(|(_, plugin)| plugin);
         // The plugin was rolled back after it had made this plan.
         let unknown = || sampan_replica::origin::of_component(&format!("{}-controller", self.slot));
-        member.map_or_else(unknown, |member| member.origin(Some(key)))
+        plugin.map_or_else(unknown, |plugin| plugin.origin(Some(key)))
     }
 
     /// Applies the settings of a changed Plugin object. If the active plugin was activated again, everything starts
@@ -305,11 +305,11 @@ impl ControllerLoop {
         let state = self.replica.snapshot();
         let name = &*event.key.name;
         let settings = Settings::of(&event.object, &state);
-        let is_changed = |member: &LoadedPlugin| member.name == name && !member.is_default;
-        for running in self.instances.all().filter(|running| is_changed(&running.member)) {
+        let is_changed = |plugin: &LoadedPlugin| plugin.name == name && !plugin.is_default;
+        for running in self.instances.all().filter(|running| is_changed(&running.plugin)) {
             running.instance.restrict(settings.access.clone());
         }
-        if self.adopted.as_ref().is_some_and(|(_, member)| is_changed(member)) {
+        if self.adopted.as_ref().is_some_and(|(_, plugin)| is_changed(plugin)) {
             self.throttle.set_limits(settings.limits);
             let before = event.previous.as_deref().map(|before| Settings::of(before, &state));
             if before.is_some_and(|before| before.access != settings.access) {
@@ -332,9 +332,9 @@ impl ControllerLoop {
         let answer = self.instances.ask_once(Role::Active, |running| {
             let answer = running
                 .instance
-                .start(&running.member)?
+                .start(&running.plugin)?
                 .reconcile(keys, call.clone(), now);
-            running.instance.finish_call(&running.member, answer, now)
+            running.instance.finish_call(&running.plugin, answer, now)
         });
         let took = started.elapsed();
         metrics::WORK.time([&*self.slot], took);
@@ -361,8 +361,8 @@ impl ControllerLoop {
                 self.failed(key.clone(), &declined.to_string());
                 None
             }
-            Err((member, error)) => {
-                self.plugin_failed(key, member, &error);
+            Err((plugin, error)) => {
+                self.plugin_failed(key, plugin, &error);
                 return None;
             }
         };

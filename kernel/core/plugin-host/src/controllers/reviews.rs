@@ -80,7 +80,7 @@ impl ControllerLoop {
         let is_builtin = self
             .adopted
             .as_ref()
-            .is_some_and(|(_, member)| Settings::of_member(member, state).limits.is_none());
+            .is_some_and(|(_, plugin)| Settings::of_loaded(plugin, state).limits.is_none());
 
         let finished = self.reviews.finished.clone();
         let own_key = key.clone();

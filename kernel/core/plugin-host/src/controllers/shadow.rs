@@ -27,12 +27,12 @@ const PACE: Duration = Duration::from_millis(2);
 impl ControllerLoop {
     /// Queues all keys for a new shadow, which would otherwise show no difference until objects change.
     pub(super) fn follow_shadow(&mut self) {
-        let member = self.instances.shadow.as_ref().map(|running| &running.member);
-        if self.shadow.0.as_ref() == member {
+        let plugin = self.instances.shadow.as_ref().map(|running| &running.plugin);
+        if self.shadow.0.as_ref() == plugin {
             return;
         }
-        self.shadow = (member.cloned(), FailureLog::default());
-        if let (Some(active), Some(_), Some(_)) = (&mut self.instances.active, member, &self.adopted) {
+        self.shadow = (plugin.cloned(), FailureLog::default());
+        if let (Some(active), Some(_), Some(_)) = (&mut self.instances.active, plugin, &self.adopted) {
             let now = self.replica.now();
             let keys = active.instance.watch_mapper.all(&self.replica.snapshot());
             for (number, key) in (0..).zip(keys) {
@@ -49,18 +49,18 @@ impl ControllerLoop {
         }
 
         let term = self.adopted.as_ref().map_or(0, |(term, _)| *term);
-        let active = self.instances.active.as_ref().map(|running| running.member.clone());
+        let active = self.instances.active.as_ref().map(|running| running.plugin.clone());
         let ((decided, took), now) = (made, call.now_ms);
         let answer = self.instances.ask_once(Role::Shadow, |running| {
             let started = Instant::now();
             let answer = running
                 .instance
-                .start(&running.member)?
+                .start(&running.plugin)?
                 .reconcile(slice::from_ref(key), call.clone(), now);
             let mine = started.elapsed();
-            let plan = running.instance.finish_call(&running.member, answer, now)?;
+            let plan = running.instance.finish_call(&running.plugin, answer, now)?;
 
-            let mut comparison = running.member.comparison.lock();
+            let mut comparison = running.plugin.comparison.lock();
             let comparison = comparison.against(active.as_ref(), term, now);
             let side = |took| Side {
                 decisions: 1,
@@ -88,18 +88,18 @@ impl ControllerLoop {
 
         match answer {
             Some(Ok(())) => self.shadow.1.succeeded(key, call.reader.contains(key)),
-            Some(Err((member, error))) => self.shadow_failed(key, member, &error),
+            Some(Err((plugin, error))) => self.shadow_failed(key, plugin, &error),
             None => {}
         }
     }
 
     /// Handles a failure of the shadow. It is given up only if it fails on everything.
-    fn shadow_failed(&mut self, key: &Key, member: LoadedPlugin, error: &CallError) {
-        tracing::warn!(plugin = member.name, %key, %error, "a shadow failed");
+    fn shadow_failed(&mut self, key: &Key, plugin: LoadedPlugin, error: &CallError) {
+        tracing::warn!(plugin = plugin.name, %key, %error, "a shadow failed");
         let make = instance_factory(&self.replica);
         match self.shadow.1.failed(key) {
-            Verdict::Plugin => self.instances.exclude_plugin(Role::Shadow, member, error, make),
-            Verdict::Object | Verdict::Open => self.instances.restart(Role::Shadow, member, make),
+            Verdict::Plugin => self.instances.exclude_plugin(Role::Shadow, plugin, error, make),
+            Verdict::Object | Verdict::Open => self.instances.restart(Role::Shadow, plugin, make),
         }
     }
 }

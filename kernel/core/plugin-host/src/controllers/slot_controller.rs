@@ -64,14 +64,14 @@ impl Settings {
     }
 
     /// Returns the settings of a loaded plugin. A default plugin has those of a built-in one.
-    pub fn of_member(member: &LoadedPlugin, state: &Snapshot) -> Self {
-        if member.is_default {
+    pub fn of_loaded(plugin: &LoadedPlugin, state: &Snapshot) -> Self {
+        if plugin.is_default {
             return Settings {
                 access: Access::default(),
                 limits: None,
             };
         }
-        Settings::of_plugin(&member.name, state)
+        Settings::of_plugin(&plugin.name, state)
     }
 
     /// Reads the settings of a plugin from the state. One that was removed may do nothing.
@@ -93,32 +93,33 @@ impl Instance {
     ///
     /// # Errors
     /// If it does not start, or does not say what it watches.
-    pub fn make(member: &LoadedPlugin, state: &Snapshot, now_ms: u64) -> Result<Self, CallError> {
-        let mut plugin = member.loaded.controller()?;
-        let access = Settings::of_member(member, state).access;
-        plugin.restrict(access.clone());
-        let watch_mapper = WatchMapper::new(plugin.watches()?, plugin.selects()?).with_predicates(plugin.predicates()?);
+    pub fn make(plugin: &LoadedPlugin, state: &Snapshot, now_ms: u64) -> Result<Self, CallError> {
+        let mut controller = plugin.loaded.controller()?;
+        let access = Settings::of_loaded(plugin, state).access;
+        controller.restrict(access.clone());
+        let watch_mapper =
+            WatchMapper::new(controller.watches()?, controller.selects()?).with_predicates(controller.predicates()?);
         let mut instance = Instance {
-            tracks_reads: plugin.tracks_reads()?,
-            plugin: Some(plugin),
+            tracks_reads: controller.tracks_reads()?,
+            plugin: Some(controller),
             was_called: true,
             access,
             watch_mapper,
         };
-        instance.pass_on_log(member, now_ms);
+        instance.pass_on_log(plugin, now_ms);
         instance.stop_if_unused(state);
         Ok(instance)
     }
 
     /// Returns the Wasm instance, and creates one if it was stopped.
-    pub fn start(&mut self, member: &LoadedPlugin) -> Result<&mut ControllerPlugin, CallError> {
+    pub fn start(&mut self, plugin: &LoadedPlugin) -> Result<&mut ControllerPlugin, CallError> {
         self.was_called = true;
         match &mut self.plugin {
-            Some(plugin) => Ok(plugin),
+            Some(controller) => Ok(controller),
             stopped => {
-                let mut plugin = member.loaded.controller()?;
-                plugin.restrict(self.access.clone());
-                Ok(stopped.insert(plugin))
+                let mut controller = plugin.loaded.controller()?;
+                controller.restrict(self.access.clone());
+                Ok(stopped.insert(controller))
             }
         }
     }
@@ -154,11 +155,11 @@ impl Instance {
     /// controller can be called again.
     pub fn finish_call(
         &mut self,
-        member: &LoadedPlugin,
+        plugin: &LoadedPlugin,
         answer: Result<ControllerPlan, CallError>,
         now_ms: u64,
     ) -> Result<Result<ControllerPlan, Declined>, CallError> {
-        self.pass_on_log(member, now_ms);
+        self.pass_on_log(plugin, now_ms);
         match answer {
             Err(CallError::Refused(reason)) => Ok(Err(Declined::Refused(reason))),
             Err(CallError::Forbidden(reason)) => Ok(Err(Declined::Denied(reason))),
@@ -167,17 +168,17 @@ impl Instance {
     }
 
     /// Passes what the controller has logged to its own log and to the server's.
-    fn pass_on_log(&mut self, member: &LoadedPlugin, now_ms: u64) {
-        let plugin = &member.name;
+    fn pass_on_log(&mut self, plugin: &LoadedPlugin, now_ms: u64) {
+        let name = &plugin.name;
         for (level, message) in self.plugin.iter_mut().flat_map(ControllerPlugin::take_log) {
-            if !member.loaded.log().push(now_ms, level, message.clone()) {
+            if !plugin.loaded.log().push(now_ms, level, message.clone()) {
                 continue;
             }
             match level {
-                LogLevel::Debug => tracing::debug!(plugin, "{message}"),
-                LogLevel::Info => tracing::info!(plugin, "{message}"),
-                LogLevel::Warn => tracing::warn!(plugin, "{message}"),
-                LogLevel::Error => tracing::error!(plugin, "{message}"),
+                LogLevel::Debug => tracing::debug!(plugin = name, "{message}"),
+                LogLevel::Info => tracing::info!(plugin = name, "{message}"),
+                LogLevel::Warn => tracing::warn!(plugin = name, "{message}"),
+                LogLevel::Error => tracing::error!(plugin = name, "{message}"),
             }
         }
     }
@@ -229,18 +230,18 @@ mod tests {
         let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, "event-expiry").unwrap();
         let engine = PluginEngine::new(None).unwrap();
         let loaded = engine.load(world, bytes, &PluginSpec::default().config, engine.limits(world));
-        let member = LoadedPlugin {
+        let plugin = LoadedPlugin {
             name: "test".to_owned(),
             digest: String::new(),
             loaded: loaded.unwrap().into(),
             is_default: true,
             comparison: Default::default(),
         };
-        let mut instance = Instance::make(&member, &Snapshot::default(), 0).unwrap();
+        let mut instance = Instance::make(&plugin, &Snapshot::default(), 0).unwrap();
         assert!(instance.plugin.is_none(), "it has no objects");
         for is_called in [true, true, false, false, true, false] {
             if is_called {
-                assert_eq!(instance.start(&member).unwrap().watches().unwrap().len(), 1);
+                assert_eq!(instance.start(&plugin).unwrap().watches().unwrap().len(), 1);
             }
             instance.stop_if_idle();
             assert_eq!(instance.plugin.is_some(), is_called);

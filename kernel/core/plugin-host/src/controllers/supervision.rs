@@ -33,18 +33,18 @@ pub(super) enum RefusedPods {
 impl ControllerLoop {
     /// Handles a failure of the plugin. An object on which it keeps failing is set aside. The plugin is rolled back only
     /// if it fails on everything, or if it has not worked on any object and there is a last good one.
-    pub(super) fn plugin_failed(&mut self, key: &Key, member: LoadedPlugin, error: &CallError) {
-        let name = member.name.clone();
+    pub(super) fn plugin_failed(&mut self, key: &Key, plugin: LoadedPlugin, error: &CallError) {
+        let name = plugin.name.clone();
         tracing::warn!(plugin = name, %key, %error, "a controller failed");
         let verdict = self.failures.failed(key);
         let has_substitute = !self.failures.works() && self.instances.has_last_good();
         if verdict == Verdict::Plugin || (verdict == Verdict::Object && has_substitute) {
             let message = format!("the plugin {name} fails on this object and others: {error}");
             self.events.warning(key, "ReconcileFailed", &message);
-            return self.exclude_plugin(member, error);
+            return self.exclude_plugin(plugin, error);
         }
         self.instances
-            .restart(Role::Active, member, instance_factory(&self.replica));
+            .restart(Role::Active, plugin, instance_factory(&self.replica));
         if verdict == Verdict::Open {
             return self.queue.failed(key.clone(), self.replica.now());
         }
@@ -62,7 +62,7 @@ impl ControllerLoop {
         let is_wrong = matches!(error.reason, Reason::Invalid | Reason::BadRequest | Reason::TooLarge);
         let is_given_up = is_wrong && verdict == Verdict::Object;
         let active = self.instances.active.as_ref().filter(|_| is_given_up);
-        let Some(name) = active.map(|running| running.member.name.clone()) else {
+        let Some(name) = active.map(|running| running.plugin.name.clone()) else {
             return self.failed(key.clone(), &words);
         };
         tracing::warn!(plugin = name, %key, error = words, "a plan of a controller was refused");
@@ -75,7 +75,7 @@ impl ControllerLoop {
         let state = self.replica.snapshot();
         let now_ms = self.replica.now_millis();
         let active = self.adopted.as_ref();
-        let builtin = active.filter(|(_, member)| Settings::of_member(member, &state).limits.is_none());
+        let builtin = active.filter(|(_, plugin)| Settings::of_loaded(plugin, &state).limits.is_none());
         let refusal = builtin.and_then(|_| sampan_state::remove_excess_creations(&state, &mut plan.writes, now_ms));
         let Some(refusal) = refusal else {
             return self.failed(key, &error.to_string());
@@ -177,9 +177,9 @@ impl ControllerLoop {
     }
 
     /// Rolls back the active plugin.
-    fn exclude_plugin(&mut self, member: LoadedPlugin, error: &CallError) {
+    fn exclude_plugin(&mut self, plugin: LoadedPlugin, error: &CallError) {
         self.instances
-            .exclude_plugin(Role::Active, member, error, instance_factory(&self.replica));
+            .exclude_plugin(Role::Active, plugin, error, instance_factory(&self.replica));
         self.adopted = None;
     }
 
@@ -202,14 +202,14 @@ impl ControllerLoop {
 
     /// Slows the plugin down on a key whose plan exceeds a limit, or stops it.
     fn throttled(&mut self, key: &Key, excess: &Excess) {
-        let Some(member) = self.instances.active.as_ref().map(|running| running.member.clone()) else {
+        let Some(plugin) = self.instances.active.as_ref().map(|running| running.plugin.clone()) else {
             return;
         };
 
-        let name = member.name.clone();
+        let name = plugin.name.clone();
         let about = match &excess.object {
             Some(object) => object.clone(),
-            None if excess.must_stop => return self.exclude_plugin(member, &CallError::Forbidden(excess.to_string())),
+            None if excess.must_stop => return self.exclude_plugin(plugin, &CallError::Forbidden(excess.to_string())),
             None => Key::new(plugin::RESOURCE, "", &name),
         };
 
@@ -240,13 +240,13 @@ impl ControllerLoop {
 
     /// Writes the conditions of the Plugin object if they are due and have changed.
     pub(super) fn publish_conditions(&mut self, term: u64) {
-        let Some((_, member)) = &self.adopted else { return };
+        let Some((_, plugin)) = &self.adopted else { return };
         if self.conditions.due().is_none_or(|due| due > self.replica.now()) {
             return;
         }
-        let key = Key::new(plugin::RESOURCE, "", &member.name);
+        let key = Key::new(plugin::RESOURCE, "", &plugin.name);
         // A default plugin has no object, so one with its name is another plugin's.
-        let object = self.replica.snapshot().get(&key).filter(|_| !member.is_default);
+        let object = self.replica.snapshot().get(&key).filter(|_| !plugin.is_default);
         let time = Timestamp::from_millis(self.replica.now_millis());
         let Some(write) = self.conditions.write(&key, object.as_deref(), time, self.replica.now()) else {
             return;

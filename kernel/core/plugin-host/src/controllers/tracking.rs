@@ -19,7 +19,7 @@ impl ControllerLoop {
             return;
         };
 
-        let plugin = || Key::new(sampan_api::plugin::RESOURCE, "", &running.member.name);
+        let plugin = || Key::new(sampan_api::plugin::RESOURCE, "", &running.plugin.name);
         for resource in reads.list.iter().filter(|read| !read.is_stored()).map(Read::resource) {
             if let Ok(meant) = kinds::of_name(resource) {
                 let message = format!(
@@ -64,7 +64,7 @@ impl ControllerLoop {
             for (key, _) in keys.iter().take_while(|_| has_time()) {
                 let call = self.call(key, &reader);
                 let _ = self.instances.ask_once(Role::Active, |running| {
-                    let plugin = running.instance.start(&running.member)?;
+                    let plugin = running.instance.start(&running.plugin)?;
                     if plugin
                         .reconcile(slice::from_ref(key), Arc::clone(&call) as _, call.now_ms)
                         .is_err()

@@ -102,7 +102,7 @@ impl Comparison {
     /// has changed.
     pub fn against(&mut self, active: Option<&LoadedPlugin>, term: u64, now_ms: u64) -> &mut Self {
         let (name, digest) = match active {
-            Some(member) => (member.name.as_str(), member.digest.as_str()),
+            Some(plugin) => (plugin.name.as_str(), plugin.digest.as_str()),
             None => ("built-in", ""),
         };
         let same = |known: &(String, String, u64)| known.0 == name && known.1 == digest && known.2 == term;

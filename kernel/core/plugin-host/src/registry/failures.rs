@@ -25,47 +25,47 @@ pub enum FailureAction {
 
 impl PluginRegistry {
     /// Records a failure of an instance, and returns how to continue. On the leader a rollback is written to the state.
-    pub fn failed(&self, term: Option<u64>, member: &LoadedPlugin, error: &CallError) -> FailureAction {
-        tracing::warn!(plugin = member.name, digest = member.digest, %error, "a plugin failed");
+    pub fn failed(&self, term: Option<u64>, plugin: &LoadedPlugin, error: &CallError) -> FailureAction {
+        tracing::warn!(plugin = plugin.name, digest = plugin.digest, %error, "a plugin failed");
         if term.is_some() {
-            let key = Key::new(plugin::RESOURCE, "", &member.name);
+            let key = Key::new(plugin::RESOURCE, "", &plugin.name);
             self.events.warning(&key, "PluginFailed", &error.to_string());
         }
         let mut breakers = self.breakers.lock();
         let breaker = breakers
-            .entry((member.name.clone(), member.digest.clone()))
+            .entry((plugin.name.clone(), plugin.digest.clone()))
             .or_default();
         if !breaker.failed(Instant::now()) {
             return FailureAction::TryAgain;
         }
-        breakers.remove(&(member.name.clone(), member.digest.clone()));
+        breakers.remove(&(plugin.name.clone(), plugin.digest.clone()));
         drop(breakers);
-        FailureAction::RolledBack(self.roll_back_failed(term, member, error))
+        FailureAction::RolledBack(self.roll_back_failed(term, plugin, error))
     }
 
     /// Rolls back a plugin without further attempts, and returns its successor.
-    pub fn give_up(&self, term: Option<u64>, member: &LoadedPlugin, error: &CallError) -> Option<LoadedPlugin> {
-        tracing::warn!(plugin = member.name, digest = member.digest, %error, "a plugin is given up after repeated failures");
-        let breaker = (member.name.clone(), member.digest.clone());
+    pub fn give_up(&self, term: Option<u64>, plugin: &LoadedPlugin, error: &CallError) -> Option<LoadedPlugin> {
+        tracing::warn!(plugin = plugin.name, digest = plugin.digest, %error, "a plugin is given up after repeated failures");
+        let breaker = (plugin.name.clone(), plugin.digest.clone());
         self.breakers.lock().remove(&breaker);
-        self.roll_back_failed(term, member, error)
+        self.roll_back_failed(term, plugin, error)
     }
 
     /// Rolls back a plugin that failed, and returns its successor. If the state has another component or configuration
     /// for it by now, that one is kept: it has not failed.
-    fn roll_back_failed(&self, term: Option<u64>, member: &LoadedPlugin, error: &CallError) -> Option<LoadedPlugin> {
-        let term = term.filter(|_| !self.is_replaced(member))?;
-        self.roll_back(term, &member.name, &error.to_string())
+    fn roll_back_failed(&self, term: Option<u64>, plugin: &LoadedPlugin, error: &CallError) -> Option<LoadedPlugin> {
+        let term = term.filter(|_| !self.is_replaced(plugin))?;
+        self.roll_back(term, &plugin.name, &error.to_string())
     }
 
     /// Returns whether the state has another component or configuration for a plugin than the loaded one.
-    fn is_replaced(&self, member: &LoadedPlugin) -> bool {
+    fn is_replaced(&self, plugin: &LoadedPlugin) -> bool {
         let object = self
             .replica
             .snapshot()
-            .get(&Key::new(plugin::RESOURCE, "", &member.name));
+            .get(&Key::new(plugin::RESOURCE, "", &plugin.name));
         let spec = object.and_then(|object| object.field::<PluginSpec>("spec").ok());
-        spec.is_none_or(|spec| self.loaded(&member.name, &spec).as_ref() != Some(member))
+        spec.is_none_or(|spec| self.loaded(&plugin.name, &spec).as_ref() != Some(plugin))
     }
 
     /// Rolls back a plugin, in one plan: its mode becomes `Standby` with the phase `Failed`, and the last good plugin
@@ -92,7 +92,7 @@ impl PluginRegistry {
                     let message = format!("{}: {why}", rolled_back(&spec, to));
                     tracing::warn!(plugin = name, "{message}");
                     self.events.warning(&key, "PluginRolledBack", &message);
-                    return to.and_then(|name| self.member(name));
+                    return to.and_then(|name| self.loaded_plugin(name));
                 }
                 // The plugins were changed at the same time: retry.
                 Err(error) if error.reason == Reason::Conflict => {}

@@ -45,9 +45,9 @@ fn an_idle_slot_tries_a_plugin_again_that_is_activated_again_and_reports_it() {
     let mut instances = SlotInstances::new(registry.clone(), World::Scheduler, DEFAULT_SCHEDULER);
     registry.reconcile(term);
     instances.apply_assignment(term, |_| Ok(()));
-    let member = instances.active.take().unwrap().member;
+    let failing = instances.active.take().unwrap().plugin;
     let error = CallError::Trap("as intended".to_owned());
-    instances.exclude_plugin(Role::Active, member, &error, |_| Ok(()));
+    instances.exclude_plugin(Role::Active, failing, &error, |_| Ok(()));
     assert!(instances.active.is_none());
 
     activate(&replica, "spread");
@@ -88,8 +88,8 @@ fn failures_of_a_replaced_component_do_not_roll_back_the_new_one() {
     let newer = install(&replica, "binpack", World::Scheduler, "another");
     let registry = registry(&replica);
     registry.reconcile(term);
-    let (member, error) = (
-        registry.member("spread").unwrap(),
+    let (failing, error) = (
+        registry.loaded_plugin("spread").unwrap(),
         CallError::Trap("as intended".to_owned()),
     );
     let patch = |spec: Value| {
@@ -98,10 +98,10 @@ fn failures_of_a_replaced_component_do_not_roll_back_the_new_one() {
     };
     let mode = || plugin(&replica, "spread").field::<PluginSpec>("spec").unwrap().mode;
     patch(json!({"digest": newer}));
-    registry.give_up(term, &member, &error);
+    registry.give_up(term, &failing, &error);
     assert_eq!(mode(), Mode::Active);
-    patch(json!({"digest": member.digest}));
-    registry.give_up(term, &member, &error);
+    patch(json!({"digest": failing.digest}));
+    registry.give_up(term, &failing, &error);
     assert_eq!(mode(), Mode::Standby);
 }
 
@@ -119,7 +119,7 @@ fn a_new_term_begins_with_the_assignment_of_its_state() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         while runtime.block_on(assignment.changed()).is_ok() {
             let now = assignment.borrow_and_update();
-            let digest = now.active.as_ref().map(|member| member.digest.clone());
+            let digest = now.active.as_ref().map(|active| active.digest.clone());
             sender.send((now.term, digest)).unwrap();
         }
     });

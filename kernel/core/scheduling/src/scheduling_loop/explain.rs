@@ -31,17 +31,17 @@ impl SchedulingLoop {
         self.distribute_changes();
         let mirror = &self.mirror;
         let asked = self.instances.ask_once(Role::Active, |running| {
-            let member = (running.member.name.clone(), running.member.digest.clone());
-            Ok((running.instance.explain(mirror, pod, most)?, member))
+            let plugin = (running.plugin.name.clone(), running.plugin.digest.clone());
+            Ok((running.instance.explain(mirror, pod, most)?, plugin))
         });
         match asked {
             None => Err(unavailable(
                 "no scheduler plugin is active, and the built-in scheduler cannot explain its decisions",
             )),
-            Some(Ok((explained, member))) => Ok(self.explanation(explained, member, bound)),
-            Some(Err((member, error))) => {
-                let words = format!("the plugin {} fails on this pod: {error}", member.name);
-                self.instances.restart(Role::Active, member, super::make(&self.mirror));
+            Some(Ok((explained, plugin))) => Ok(self.explanation(explained, plugin, bound)),
+            Some(Err((plugin, error))) => {
+                let words = format!("the plugin {} fails on this pod: {error}", plugin.name);
+                self.instances.restart(Role::Active, plugin, super::make(&self.mirror));
                 Err(unavailable(&words))
             }
         }

@@ -24,9 +24,9 @@ impl Instance {
     ///
     /// # Errors
     /// The plugin's error.
-    pub fn make(member: &LoadedPlugin, mirror: &Mirror) -> Result<Self, CallError> {
+    pub fn make(plugin: &LoadedPlugin, mirror: &Mirror) -> Result<Self, CallError> {
         let mut instance = Instance {
-            plugin: member.loaded.scheduler()?,
+            plugin: plugin.loaded.scheduler()?,
             synced: 0,
             symbols: 1,
             pending: mirror.everything(),

@@ -149,7 +149,7 @@ impl PolicyHandler for SchedulingLoop {
             self.queue.reset_group_timeouts();
         }
         self.mirror.recycle_ids();
-        let decides = self.instances.active.as_ref().map(|running| running.member.clone());
+        let decides = self.instances.active.as_ref().map(|running| running.plugin.clone());
         if decides != self.decides {
             self.decides = decides;
             self.retry_all();
@@ -180,7 +180,7 @@ impl PolicyHandler for SchedulingLoop {
             .instances
             .active
             .as_ref()
-            .map(|running| running.member.origin(None));
+            .map(|running| running.plugin.origin(None));
         let author = active.unwrap_or_else(|| origin::of_component("built-in scheduler"));
         origin::blocking_scope(author, || {
             self.time_out_groups(term);

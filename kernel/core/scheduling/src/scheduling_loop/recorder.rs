@@ -129,19 +129,19 @@ impl SchedulingLoop {
         if self.recorder.as_ref().is_some_and(|recorder| !recorder.is_done()) {
             return refused("this slot is already being recorded: wait until that recording ends");
         }
-        let Some(member) = self.instances.active.as_ref().map(|running| running.member.clone()) else {
+        let Some(plugin) = self.instances.active.as_ref().map(|running| running.plugin.clone()) else {
             return refused("no scheduler plugin is active, and the built-in scheduler cannot be recorded");
         };
 
         self.distribute_changes();
         let state = self.replica.snapshot();
-        let object = state.get(&Key::new(plugin::RESOURCE, "", &member.name));
+        let object = state.get(&Key::new(plugin::RESOURCE, "", &plugin.name));
         let spec = object.and_then(|object| object.field::<PluginSpec>("spec").ok());
         let header = Header {
             cluster: ask.cluster.clone(),
             slot: self.slot.clone(),
-            policy: member.name,
-            digest: member.digest,
+            policy: plugin.name,
+            digest: plugin.digest,
             config: spec.unwrap_or_default().config,
             revision: state.revision(),
             at_ms: self.replica.now_millis(),
@@ -157,7 +157,7 @@ impl SchedulingLoop {
     pub(super) fn keep_recording(&mut self, term: Option<u64>) {
         let Some(recorder) = &mut self.recorder else { return };
         recorder.sync(&self.mirror);
-        let decides = self.instances.active.as_ref().map(|running| &running.member);
+        let decides = self.instances.active.as_ref().map(|running| &running.plugin);
         if term.is_none() {
             recorder.end("this server is no longer the leader");
         } else if decides != self.decides.as_ref() {

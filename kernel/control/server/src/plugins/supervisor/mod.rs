@@ -97,7 +97,7 @@ impl Policies {
     /// Returns a plugin's log lines with numbers above `after`; `None` if it is not loaded. The log begins when this server
     /// loads the plugin.
     pub fn logs(&self, name: &str, after: u64) -> Option<Vec<LogLine>> {
-        let member = self.registry.member(name)?;
+        let member = self.registry.loaded_plugin(name)?;
         Some(member.loaded.log().after(after))
     }
 
@@ -125,7 +125,7 @@ impl Policies {
 
     /// Returns the comparison of a shadow with the active plugin, with at most `most` decisions that differed.
     pub fn compared(&self, name: &str, most: usize) -> Option<ComparisonReport> {
-        let member = self.registry.member(name)?;
+        let member = self.registry.loaded_plugin(name)?;
         let comparison = member.comparison.lock();
         Some(comparison.report(most))
     }
@@ -135,7 +135,7 @@ impl Policies {
     /// # Errors
     /// If the plugin is not loaded, or fails.
     pub fn simulate_placement(&self, name: &str, scenario: &Scenario) -> Result<SimulationResult, SimulationError> {
-        let member = self.registry.member(name).ok_or(SimulationError::NotLoaded)?;
+        let member = self.registry.loaded_plugin(name).ok_or(SimulationError::NotLoaded)?;
         Ok(simulate_placement(scenario, member.loaded.scheduler()?)?)
     }
 

@@ -72,7 +72,7 @@ impl SchedulingLoop {
             let took = started.elapsed();
             let placement = placed?;
             check::names(mirror, pods, &placement)?;
-            Ok((placement, running.member.digest.clone(), took))
+            Ok((placement, running.plugin.digest.clone(), took))
         });
 
         let (placement, policy, took) = match asked {
@@ -82,8 +82,8 @@ impl SchedulingLoop {
                 }
                 placed
             }
-            Some(Err((member, error))) => {
-                self.failed(question.call.clone(), member, &error);
+            Some(Err((plugin, error))) => {
+                self.failed(question.call.clone(), plugin, &error);
                 return None;
             }
             // Pods that the built-in scheduler places are counted in the mirror when they are bound.
@@ -106,27 +106,27 @@ impl SchedulingLoop {
     }
 
     /// Handles a call in which the active plugin failed.
-    fn failed(&mut self, call: Call, member: LoadedPlugin, error: &CallError) {
-        tracing::warn!(plugin = member.name, %error, pods = call.pods().count(), "a policy failed");
+    fn failed(&mut self, call: Call, plugin: LoadedPlugin, error: &CallError) {
+        tracing::warn!(plugin = plugin.name, %error, pods = call.pods().count(), "a policy failed");
         let all: Vec<PodId> = call.pods().collect();
         if call.half_of == 0 && !call.is_repetition {
             // Without this event, a failure that does not recur would show only in the log.
-            let plugin = Key::new(plugin::RESOURCE, "", &member.name);
-            self.events.warning(&plugin, "PluginFailed", &error.to_string());
+            let about = Key::new(plugin::RESOURCE, "", &plugin.name);
+            self.events.warning(&about, "PluginFailed", &error.to_string());
         }
         match self.bisector.failed(call) {
-            BisectResult::Open => self.instances.restart(Role::Active, member, make(&self.mirror)),
-            BisectResult::Policy => self.exclude_plugin(&member, error, &all),
-            BisectResult::Unit(unit) => self.isolate(&member, error, unit),
+            BisectResult::Open => self.instances.restart(Role::Active, plugin, make(&self.mirror)),
+            BisectResult::Policy => self.exclude_plugin(&plugin, error, &all),
+            BisectResult::Unit(unit) => self.isolate(&plugin, error, unit),
         }
     }
 
     /// Puts aside a pod or group that makes the plugin fail, unless the plugin fails on another one, too.
-    fn isolate(&mut self, member: &LoadedPlugin, error: &CallError, unit: Unit) {
-        self.instances.restart(Role::Active, member.clone(), make(&self.mirror));
+    fn isolate(&mut self, plugin: &LoadedPlugin, error: &CallError, unit: Unit) {
+        self.instances.restart(Role::Active, plugin.clone(), make(&self.mirror));
         let fails = self.fails_over_another(&unit);
         if fails || self.bisector.poisoned() {
-            self.exclude_plugin(member, error, &unit.pods);
+            self.exclude_plugin(plugin, error, &unit.pods);
             return;
         }
         for id in unit.pods {
@@ -138,7 +138,7 @@ impl SchedulingLoop {
                 };
                 let message = format!(
                     "the plugin {} fails on {who}: {error}. It waits until it changes or another plugin is activated.",
-                    member.name
+                    plugin.name
                 );
                 self.events.warning_once(&pod.key, "FailedScheduling", &message);
             }
@@ -172,9 +172,9 @@ impl SchedulingLoop {
     }
 
     /// Replaces the active plugin by the last good one, and retries the pods that it failed on.
-    fn exclude_plugin(&mut self, member: &LoadedPlugin, error: &CallError, pods: &[PodId]) {
+    fn exclude_plugin(&mut self, plugin: &LoadedPlugin, error: &CallError, pods: &[PodId]) {
         self.instances
-            .exclude_plugin(Role::Active, member.clone(), error, make(&self.mirror));
+            .exclude_plugin(Role::Active, plugin.clone(), error, make(&self.mirror));
         pods.iter().for_each(|id| self.queue.again(*id));
         self.retry_all();
     }
@@ -277,7 +277,7 @@ impl SchedulingLoop {
 
 /// Returns a function that creates instances in sync with the mirror.
 pub(super) fn make(mirror: &Mirror) -> impl FnMut(&LoadedPlugin) -> Result<Instance, CallError> {
-    |member| Instance::make(member, mirror)
+    |plugin| Instance::make(plugin, mirror)
 }
 
 /// Adds the victims of a placement. Returns whether any pod was nominated.

@@ -25,24 +25,24 @@ impl SchedulingLoop {
 
         let mirror = &self.mirror;
         let now = self.replica.now_millis();
-        let active = self.instances.active.as_ref().map(|running| running.member.clone());
+        let active = self.instances.active.as_ref().map(|running| running.plugin.clone());
         let asked = self.instances.ask(Role::Shadow, make(mirror), |running| {
             running.instance.sync(mirror)?;
             let started = Instant::now();
             let placed = running.instance.place(mirror, &question.pods, &question.groups)?;
             let mine = side(&placed, started.elapsed());
             check::names(mirror, &question.pods, &placed)?;
-            Ok((placed, mine, running.member.clone()))
+            Ok((placed, mine, running.plugin.clone()))
         });
-        let Some((placed, mine, member)) = asked else { return };
+        let Some((placed, mine, plugin)) = asked else { return };
 
         answer.with_nominations |= note_victims(&mut answer.uncertain_pods, &placed);
         let decided = &answer.placement;
         let pairs = Vec::from_iter(decided.nodes().zip(placed.nodes()).map(<[NodeId; 2]>::from));
-        let can_explain = self.cannot_explain != member.digest;
+        let can_explain = self.cannot_explain != plugin.digest;
         let mut reasons = self.reasons(&question.pods, if can_explain { &pairs } else { &[] });
 
-        let mut comparison = member.comparison.lock();
+        let mut comparison = plugin.comparison.lock();
         let comparison = comparison.against(active.as_ref(), term, now);
         comparison.sides(side(decided, answer.took), mine);
         for (at, (pod, [theirs, mine])) in question.pods.iter().zip(pairs).enumerate() {
@@ -74,9 +74,9 @@ impl SchedulingLoop {
             });
             if let Some(Ok(explained)) = &asked {
                 reasons.extend(self.preference(explained, pairs[at]).map(|reason| (at, reason)));
-            } else if let Some(Err((member, _))) = asked {
-                self.cannot_explain.clone_from(&member.digest);
-                self.instances.restart(Role::Shadow, member, make(mirror));
+            } else if let Some(Err((plugin, _))) = asked {
+                self.cannot_explain.clone_from(&plugin.digest);
+                self.instances.restart(Role::Shadow, plugin, make(mirror));
                 break;
             }
         }

@@ -78,7 +78,7 @@ impl SchedulingLoop {
 
     /// Returns `None` if the active plugin is not checked.
     fn plugins_to_compare(&self) -> Option<Plugins> {
-        let active = self.instances.active.as_ref()?.member.clone();
+        let active = self.instances.active.as_ref()?.plugin.clone();
         let last_good = self.instances.last_good()?;
         let state = self.replica.snapshot();
         let is_exempt = is_annotated(&state, &active, HOLDS_PODS, "true") || is_reference(&state, &active);
@@ -126,7 +126,7 @@ impl SchedulingLoop {
     /// Returns the node that the last good plugin finds for a pod, if the active one then still finds none. The pod is
     /// marked as starved in that case.
     fn starves(&mut self, id: PodId, plugins: &Plugins, term: u64) -> Option<String> {
-        let decides = self.instances.active.as_ref().map(|running| &running.member);
+        let decides = self.instances.active.as_ref().map(|running| &running.plugin);
         // An earlier call of this check may have failed.
         if decides != Some(&plugins.active) || !self.bisector.is_empty() {
             return None;
@@ -230,13 +230,13 @@ fn remedy(name: &str) -> String {
     format!("If it holds pods back on purpose: sampan annotate plugin {name} {HOLDS_PODS}=true")
 }
 
-fn is_reference(state: &Snapshot, member: &LoadedPlugin) -> bool {
-    let name = member.name.strip_suffix(plugin::PREVIOUS_SUFFIX);
-    name.unwrap_or(&member.name) == REFERENCE && is_annotated(state, member, BUILTIN, &member.digest)
+fn is_reference(state: &Snapshot, plugin: &LoadedPlugin) -> bool {
+    let name = plugin.name.strip_suffix(plugin::PREVIOUS_SUFFIX);
+    name.unwrap_or(&plugin.name) == REFERENCE && is_annotated(state, plugin, BUILTIN, &plugin.digest)
 }
 
-fn is_annotated(state: &Snapshot, member: &LoadedPlugin, annotation: &str, value: &str) -> bool {
-    let object = state.get(&Key::new(plugin::RESOURCE, "", &member.name));
+fn is_annotated(state: &Snapshot, plugin: &LoadedPlugin, annotation: &str, value: &str) -> bool {
+    let object = state.get(&Key::new(plugin::RESOURCE, "", &plugin.name));
     object.is_some_and(|object| {
         object
             .metadata
