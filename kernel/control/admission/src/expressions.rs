@@ -41,7 +41,8 @@ pub fn with_bindings<T>(
     versioned: &VersionedRequest,
     evaluate: impl FnOnce(Bindings<'_>) -> T,
 ) -> T {
-    let (request, (resource, group)) = (review.request, review.request.resource());
+    let request = review.request;
+    let (resource, group) = request.resource();
     let own = AccessCheck {
         group: group.to_owned(),
         resource: resource.to_owned(),

@@ -239,7 +239,7 @@ impl<'a> Review<'a> {
         }
     }
 
-    /// Takes the result of a mutation, which is in the version that it was shown.
+    /// Takes the result of a mutation, in the version in which the mutation saw the request.
     ///
     /// # Errors
     /// The reason why the request cannot have this object.
