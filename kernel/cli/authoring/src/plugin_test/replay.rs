@@ -10,7 +10,7 @@ use sampan_api::rpc::PlacedAnew;
 use sampan_manifests::json::pretty;
 use sampan_output::{Table, formats::Format};
 use sampan_printers::columns::{or_none, short_digest};
-use sampan_replay::{self as replay, Compared, Difference, Recording, Scenario, SimulationResult, Source};
+use sampan_replay::{self as replay, Compared, Difference, Recording, Replayable, Scenario, SimulationResult};
 use serde_json::{Value, json};
 use std::{path::Path, process::ExitCode};
 
@@ -40,11 +40,11 @@ struct Replayed<'a> {
 pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitCode> {
     let source = replay::read(&args.from, &args.slot, key_dir)?;
     let recording = match &source {
-        Source::Recording(recording) => Some(&**recording),
-        Source::Snapshot(_) if args.check => {
+        Replayable::Recording(recording) => Some(&**recording),
+        Replayable::Snapshot(_) if args.check => {
             bail!("--check needs a recording (`sampan plugin record`): a snapshot has no decisions")
         }
-        Source::Snapshot(_) => None,
+        Replayable::Snapshot(_) => None,
     };
 
     let mut policies = vec![policy(&args.policy, args.plugin_config.as_deref(), recording)?];
@@ -73,9 +73,9 @@ pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitC
     }
 
     let scenario = match (&source, replayed.first()) {
-        (Source::Snapshot(scenario), _) => &**scenario,
-        (Source::Recording(_), Some(replayed)) => &replayed.compared.scenario,
-        (Source::Recording(_), None) => return Ok(ExitCode::FAILURE),
+        (Replayable::Snapshot(scenario), _) => &**scenario,
+        (Replayable::Recording(_), Some(replayed)) => &replayed.compared.scenario,
+        (Replayable::Recording(_), None) => return Ok(ExitCode::FAILURE),
     };
     let report = ReplayReport::new(scenario, &policies, recording)?;
 
