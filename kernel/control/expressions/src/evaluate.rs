@@ -148,7 +148,8 @@ impl<'a> Evaluator<'a, '_> {
     }
 
     fn index(&mut self, of: &'a ExprNode, index: &'a ExprNode, optional: bool) -> Evaluated<Value<'a>> {
-        let ((of, is_optional), index) = (unwrapped(self.value(of)?), self.value(index)?);
+        let (of, is_optional) = unwrapped(self.value(of)?);
+        let index = self.value(index)?;
         let found = match &of {
             None => None,
             Some(list) if list.is_list() => match usize::try_from(index.integer().ok_or(EvalError::NoOverload)?) {

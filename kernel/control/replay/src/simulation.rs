@@ -139,7 +139,8 @@ impl<'a> Simulation<'a> {
     fn ask(&mut self, call: Vec<Unit>) -> Result<(), PlaceError> {
         self.send_pending()?;
 
-        let (mut pods, mut groups): (Vec<Pod>, Vec<PodGroup>) = (Vec::new(), Vec::new());
+        let mut pods: Vec<Pod> = Vec::new();
+        let mut groups: Vec<PodGroup> = Vec::new();
         for unit in &call {
             groups.extend(unit.least.map(|least| PodGroup {
                 first: pods.len() as u32,

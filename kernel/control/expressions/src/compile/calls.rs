@@ -60,14 +60,16 @@ impl Compiler<'_> {
 
     fn conditional(&mut self, condition: &IdedExpr, yes: &IdedExpr, no: &IdedExpr) -> Lowered {
         let condition = self.condition(names::CONDITIONAL, condition)?;
-        let ((yes, one), (no, other)) = (self.lower(yes)?, self.lower(no)?);
+        let (yes, one) = self.lower(yes)?;
+        let (no, other) = self.lower(no)?;
         let of = if one == other { one } else { Type::Dyn };
         Ok((ExprNode::Conditional(Box::new([condition, yes, no])), of))
     }
 
     fn binary(&mut self, operator: Operator, left: &IdedExpr, right: &IdedExpr) -> Lowered {
         use Type::{Bool, Double, Duration, Dyn, Int, String, Timestamp};
-        let ((left, one), (right, other)) = (self.lower(left)?, self.lower(right)?);
+        let (left, one) = self.lower(left)?;
+        let (right, other) = self.lower(right)?;
 
         // The family within which values can be mixed, and the name of the type.
         let family = |of: &Type| match of {
@@ -111,7 +113,8 @@ impl Compiler<'_> {
     }
 
     fn or(&mut self, first: &IdedExpr, second: &IdedExpr, unwrap: bool) -> Lowered {
-        let ((first, one), (second, other)) = (self.lower(first)?, self.lower(second)?);
+        let (first, one) = self.lower(first)?;
+        let (second, other) = self.lower(second)?;
         let of = if *without_optional(&one).0 == other {
             other
         } else {
