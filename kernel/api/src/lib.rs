@@ -18,6 +18,7 @@ pub mod ingress_annotations;
 pub mod ingress_limits;
 pub mod ingress_references;
 pub mod json;
+pub mod json_schema;
 pub mod key;
 pub mod kinds;
 pub mod local_call;

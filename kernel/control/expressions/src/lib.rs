@@ -4,11 +4,12 @@
 //! [`Budget`] and copies no object.
 //!
 //! ```
+//! use sampan_api::json_schema::JsonSchema;
 //! use sampan_expressions::{Bindings, Budget, Environment, Type};
 //! use serde_json::json;
 //!
 //! let schema = json!({"type": "object", "properties": {"ttl": {"type": "string", "format": "duration"}}});
-//! let own = Type::from_schema(&schema);
+//! let own = Type::from_schema(JsonSchema::new(&schema));
 //! let rule = Environment::default().variable("self", own.clone()).compile_bool("self.ttl < duration('1h')").unwrap();
 //! let value = json!({"ttl": "30m"});
 //! let bindings = Bindings::default().typed("self", &value, &own);

@@ -1,6 +1,11 @@
 //! The types of variables. A type says how JSON is read, as a duration or a double for example, and which fields exist.
+use sampan_api::json_schema::JsonSchema;
 use serde_json::Value as Json;
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// Limit of a request's size in Kubernetes, which bounds lists without `maxItems`.
 const MAX_REQUEST_BYTES: u64 = 3 << 20;
@@ -41,39 +46,41 @@ pub(crate) static DYN: Type = Type::Dyn;
 
 impl Type {
     /// Returns the type of a structural OpenAPI schema. The caller bounds the schema's depth.
-    pub fn from_schema(schema: &Json) -> Type {
-        if schema["x-kubernetes-embedded-resource"] == true {
-            return Type::of_resource(schema);
+    pub fn from_schema(schema: JsonSchema<'_>) -> Type {
+        if schema.is_embedded_resource() {
+            return Type::of_resource(schema.json());
         }
-        let collection = |items: &Json, limit: &str, overhead: u64| {
+
+        let collection = |items: JsonSchema<'_>, limit: &Json, overhead: u64| {
             let fitting = MAX_REQUEST_BYTES / (min_bytes(items) + overhead);
             Arc::new(Collection {
                 items: Type::from_schema(items),
-                max: schema[limit].as_u64().unwrap_or(fitting),
-                unordered: matches!(schema["x-kubernetes-list-type"].as_str(), Some("set" | "map")),
+                max: limit.as_u64().unwrap_or(fitting),
+                unordered: matches!(schema.list_type(), "set" | "map"),
             })
         };
-        match (schema["type"].as_str().unwrap_or_default(), schema["format"].as_str()) {
+        match (schema.type_(), schema.format()) {
             ("boolean", _) => Type::Bool,
             ("integer", _) => Type::Int,
             ("number", _) => Type::Double,
-            ("string", Some("byte")) => Type::Bytes,
-            ("string", Some("duration")) => Type::Duration,
-            ("string", Some("date" | "date-time")) => Type::Timestamp,
+            ("string", "byte") => Type::Bytes,
+            ("string", "duration") => Type::Duration,
+            ("string", "date" | "date-time") => Type::Timestamp,
             ("string", _) => Type::String,
-            ("array", _) => Type::List(collection(&schema["items"], "maxItems", 1)),
-            ("object", _) if schema["additionalProperties"].is_object() => {
-                Type::Map(collection(&schema["additionalProperties"], "maxProperties", 6))
+            ("array", _) => Type::List(collection(schema.items(), schema.max_items(), 1)),
+            ("object", _) if schema.additional_properties().is_schema() => {
+                Type::Map(collection(schema.additional_properties(), schema.max_properties(), 6))
             }
-            ("object", _) if schema["properties"].is_object() => Type::Object(Arc::new(properties(schema))),
+            ("object", _) if schema.properties().json().is_object() => Type::Object(Arc::new(properties(schema))),
             _ => Type::Dyn,
         }
     }
 
     /// Returns the type of the schema of a whole object, which also has `apiVersion`, `kind` and the names in `metadata`.
     pub fn of_resource(schema: &Json) -> Type {
+        let schema = JsonSchema::new(schema);
         let mut fields = properties(schema);
-        let mut metadata = properties(&schema["properties"]["metadata"]);
+        let mut metadata = properties(schema.property("metadata"));
         metadata.extend(["name", "generateName"].map(|name| (name.to_owned(), Type::String)));
         fields.extend(["apiVersion", "kind"].map(|name| (name.to_owned(), Type::String)));
         fields.insert("metadata".to_owned(), Type::Object(Arc::new(metadata)));
@@ -81,7 +88,7 @@ impl Type {
     }
 
     /// Returns how many values of a schema fit into a request.
-    pub fn most_values(schema: &Json) -> u64 {
+    pub fn most_values(schema: JsonSchema<'_>) -> u64 {
         MAX_REQUEST_BYTES / (min_bytes(schema) + 1)
     }
 
@@ -146,25 +153,24 @@ impl Type {
     }
 }
 
-fn properties(schema: &Json) -> BTreeMap<String, Type> {
-    let properties = schema["properties"].as_object().into_iter().flatten();
+fn properties(schema: JsonSchema<'_>) -> BTreeMap<String, Type> {
+    let properties = schema.properties().iter();
     properties
-        .map(|(name, schema)| (name.clone(), Type::from_schema(schema)))
+        .map(|(name, schema)| (name.to_owned(), Type::from_schema(schema)))
         .collect()
 }
 
 /// Returns the length of the shortest JSON that a schema allows.
-fn min_bytes(schema: &Json) -> u64 {
-    match (schema["type"].as_str().unwrap_or_default(), schema["format"].as_str()) {
+fn min_bytes(schema: JsonSchema<'_>) -> u64 {
+    match (schema.type_(), schema.format()) {
         ("boolean", _) => 4,
-        ("string", Some("date-time")) => 21,
-        ("string", Some("date")) => 12,
-        ("string", Some("duration")) => 3,
+        ("string", "date-time") => 21,
+        ("string", "date") => 12,
+        ("string", "duration") => 3,
         ("string" | "array", _) => 2,
         ("object", _) => {
-            let required = schema["required"].as_array().into_iter().flatten();
-            let bytes = |name: &str| name.len() as u64 + 4 + min_bytes(&schema["properties"][name]);
-            let names: std::collections::BTreeSet<_> = required.filter_map(Json::as_str).collect();
+            let bytes = |name: &str| name.len() as u64 + 4 + min_bytes(schema.property(name));
+            let names: BTreeSet<_> = schema.required().iter().collect();
             2 + names.into_iter().map(bytes).sum::<u64>()
         }
         _ => 1,

@@ -12,7 +12,7 @@ mod validate;
 use pattern::Pattern;
 use report::Report;
 use rules::{Place, Rules};
-use sampan_api::{ApiError, Object, json::FieldValue, views::ObjectMeta};
+use sampan_api::{ApiError, Object, json::FieldValue, json_schema::JsonSchema, views::ObjectMeta};
 use sampan_kinds::schema::Path;
 use sampan_patch::field_manager::{CustomSchema, ListType};
 use serde_json::{Map, Value, json};
@@ -73,38 +73,38 @@ enum Constraint {
 impl SchemaNode {
     /// Compiles the schema of a version. Malformed keys are ignored: [`structural::check`] has refused them.
     pub fn root(schema: &Value) -> Self {
-        SchemaNode::compile(schema, Place::ROOT, Path::Root, &mut Report::default())
+        SchemaNode::compile(JsonSchema::new(schema), Place::ROOT, Path::Root, &mut Report::default())
     }
 
     /// Compiles an alternative, which has no rules.
     fn of(schema: &Value) -> Self {
-        let place = Place::ROOT.below(schema, "not");
-        SchemaNode::compile(schema, place, Path::Root, &mut Report::default())
+        let place = Place::ROOT.of_field();
+        SchemaNode::compile(JsonSchema::new(schema), place, Path::Root, &mut Report::default())
     }
 
     /// Compiles a schema, and reports what is wrong with its rules.
-    fn compile(schema: &Value, place: Place, path: Path<'_>, report: &mut Report) -> Self {
+    fn compile(schema: JsonSchema<'_>, place: Place, path: Path<'_>, report: &mut Report) -> Self {
         let rules = Rules::compile(schema, place, path, report).map(Box::new);
-        let [values, items] = ["additionalProperties", "items"].map(|key| {
-            let is_given = schema[key].is_object() || schema[key].is_boolean();
-            is_given.then(|| {
-                Box::new(SchemaNode::compile(
-                    &schema[key],
-                    place.below(schema, key),
-                    path.field(key),
-                    report,
-                ))
-            })
-        });
-        let inner = place.below(schema, "properties");
-        let path = path.field("properties");
-        let property = |(name, one): (&String, _)| {
-            (
-                name.clone(),
-                SchemaNode::compile(one, inner, Path::Key(&path, name), report),
-            )
+
+        let mut compile_child = |child: JsonSchema<'_>, place: Place, key: &str| {
+            let is_given = child.is_schema() || child.json().is_boolean();
+            is_given.then(|| Box::new(SchemaNode::compile(child, place, path.field(key), report)))
         };
-        let mut properties: Vec<_> = schema["properties"].entries().map(property).collect();
+        let values = compile_child(
+            schema.additional_properties(),
+            place.of_values(schema),
+            "additionalProperties",
+        );
+        let items = compile_child(schema.items(), place.of_items(schema), "items");
+
+        let path = path.field("properties");
+        let properties = schema.properties().iter().map(|(name, property)| {
+            let node = SchemaNode::compile(property, place.of_field(), Path::Key(&path, name), report);
+            (name.to_owned(), node)
+        });
+        let mut properties: Vec<_> = properties.collect();
+        properties.sort_by(|(one, _), (other, _)| one.cmp(other));
+
         let children = properties
             .iter()
             .map(|(_, node)| node)
@@ -114,21 +114,21 @@ impl SchemaNode {
         let rules_cost = children
             .map(|child| child.rules_cost)
             .fold(own_cost, u64::saturating_add);
-        properties.sort_by(|(one, _), (other, _)| one.cmp(other));
-        let default = Some(&schema["default"]).filter(|default| !default.is_null());
+
+        let default = Some(schema.default_value()).filter(|default| !default.is_null());
         SchemaNode {
             of: TYPES
                 .into_iter()
-                .find(|name| schema["type"] == *name)
+                .find(|name| schema.type_() == *name)
                 .unwrap_or_default(),
-            is_nullable: schema["nullable"] == true || schema.is_boolean(),
-            is_int_or_string: schema["x-kubernetes-int-or-string"] == true,
-            preserves: schema["x-kubernetes-preserve-unknown-fields"] == true,
-            is_resource: place.is_root || schema["x-kubernetes-embedded-resource"] == true,
-            is_atomic: schema["x-kubernetes-map-type"] == "atomic",
-            list: match schema["x-kubernetes-list-type"].as_str() {
-                Some("set") => ListType::Set,
-                Some("map") => ListType::Map(texts(&schema["x-kubernetes-list-map-keys"])),
+            is_nullable: schema.is_nullable() || schema.json().is_boolean(),
+            is_int_or_string: schema.is_int_or_string(),
+            preserves: schema.preserves_unknown_fields(),
+            is_resource: place.is_root || schema.is_embedded_resource(),
+            is_atomic: schema.map_type() == "atomic",
+            list: match schema.list_type() {
+                "set" => ListType::Set,
+                "map" => ListType::Map(texts(schema.list_keys().json())),
                 _ => ListType::Atomic,
             },
             defaulted: (0..properties.len())
@@ -204,15 +204,10 @@ fn texts(list: &Value) -> Vec<String> {
     list.strings().map(str::to_owned).collect()
 }
 
-fn constraints(schema: &Value) -> Vec<Constraint> {
-    let nodes = |list: &Value| {
-        Some(
-            list.as_array()
-                .filter(|list| !list.is_empty())?
-                .iter()
-                .map(SchemaNode::of)
-                .collect(),
-        )
+fn constraints(schema: JsonSchema<'_>) -> Vec<Constraint> {
+    let nodes = |list: &Value| -> Option<Vec<SchemaNode>> {
+        let alternatives = list.as_array().filter(|list| !list.is_empty())?;
+        Some(alternatives.iter().map(SchemaNode::of).collect())
     };
     let constraint = |(key, value): (&String, &Value)| {
         Some(match key.as_str() {
@@ -220,8 +215,8 @@ fn constraints(schema: &Value) -> Vec<Constraint> {
             "enum" => Constraint::Enum(value.as_array().filter(|values| !values.is_empty())?.clone()),
             "format" => Constraint::Format(value.as_str()?.to_owned()),
             "pattern" => Constraint::Pattern(Pattern::new(value.as_str()?)),
-            "minimum" => Constraint::Minimum(value.as_f64()?, schema["exclusiveMinimum"] == true),
-            "maximum" => Constraint::Maximum(value.as_f64()?, schema["exclusiveMaximum"] == true),
+            "minimum" => Constraint::Minimum(value.as_f64()?, schema.excludes_minimum()),
+            "maximum" => Constraint::Maximum(value.as_f64()?, schema.excludes_maximum()),
             "multipleOf" => Constraint::MultipleOf(value.as_f64()?),
             "minLength" => Constraint::MinSize("string", value.as_u64()?),
             "maxLength" => Constraint::MaxSize("string", value.as_u64()?),
@@ -237,7 +232,8 @@ fn constraints(schema: &Value) -> Vec<Constraint> {
             _ => return None,
         })
     };
-    let mut found: Vec<_> = schema.entries().filter_map(constraint).collect();
+
+    let mut found: Vec<_> = schema.json().entries().filter_map(constraint).collect();
     found.shrink_to_fit();
     found
 }

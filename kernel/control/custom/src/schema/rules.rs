@@ -3,12 +3,13 @@ use super::{
     SchemaNode,
     report::{Report, shown},
 };
-use sampan_api::json::FieldValue;
+use sampan_api::{
+    json::FieldValue,
+    json_schema::{JsonSchema, RULES, ValidationRule},
+};
 use sampan_expressions::{Bindings, Budget, Environment, EvalError, Expression, Type};
 use sampan_kinds::schema::Path;
 use serde_json::{Value, json};
-
-pub const KEY: &str = "x-kubernetes-validations";
 
 /// Kubernetes' limits of the estimated cost: of one rule on all values of its field, and of all rules of a schema.
 const MAX_RULE_COST: u64 = 10_000_000;
@@ -70,47 +71,65 @@ impl Place {
         has_old: true,
     };
 
-    /// Returns the place of the schemas under a key of this one.
-    pub fn below(self, schema: &Value, key: &str) -> Self {
-        let limit = match key {
-            "items" => schema["maxItems"].as_u64(),
-            "additionalProperties" => schema["maxProperties"].as_u64(),
-            _ => Some(1),
-        };
+    /// Returns the place of a field or an alternative of this schema.
+    pub fn of_field(self) -> Self {
+        Place { is_root: false, ..self }
+    }
+
+    /// Returns the place of the values of the map that is here.
+    pub fn of_values(self, map: JsonSchema<'_>) -> Self {
+        self.repeated(map.max_properties().as_u64())
+    }
+
+    /// Returns the place of the items of the list that is here.
+    pub fn of_items(self, list: JsonSchema<'_>) -> Self {
+        Place {
+            has_old: self.has_old && list.list_type() == "map",
+            ..self.repeated(list.max_items().as_u64())
+        }
+    }
+
+    fn repeated(self, limit: Option<u64>) -> Self {
         Place {
             is_root: false,
             values: self
                 .values
                 .zip(limit)
                 .map(|(values, limit)| values.saturating_mul(limit)),
-            has_old: self.has_old && (key != "items" || schema["x-kubernetes-list-type"] == "map"),
+            has_old: self.has_old,
         }
     }
 }
 
 impl Rules {
     /// Compiles the rules of a schema, and reports what is wrong with them. `None` if there are none.
-    pub fn compile(schema: &Value, place: Place, path: Path<'_>, report: &mut Report) -> Option<Self> {
-        let sources = schema[KEY].as_array().filter(|rules| !rules.is_empty())?;
+    pub fn compile(schema: JsonSchema<'_>, place: Place, path: Path<'_>, report: &mut Report) -> Option<Self> {
+        let sources = schema.rules();
+        if sources.is_empty() {
+            return None;
+        }
+
         let of = if place.is_root {
-            Type::of_resource(schema)
+            Type::of_resource(schema.json())
         } else {
             Type::from_schema(schema)
         };
         let values = place.values.unwrap_or_else(|| Type::most_values(schema));
-        let path = path.field(KEY);
+        let path = path.field(RULES);
+
         let mut rules = Vec::new();
         let mut total = 0_u64;
         for (at, source) in sources.iter().enumerate() {
             let path = path.item(at);
-            check_fields(source, path, report);
+            check_fields(source.json(), path, report);
             let Some(rule) = Rule::compile(source, schema, &of, path, report) else {
                 continue;
             };
+
             if rule.is_transition() && !place.has_old {
                 let detail = "oldSelf cannot be used on the uncorrelatable portion of the schema: make the list above it a map, with \
                               x-kubernetes-list-type";
-                report.invalid(path.field("rule"), &source["rule"], detail);
+                report.invalid(path.field("rule"), &json!(source.rule()), detail);
             }
             if rule.has_optional_old && !rule.is_transition() {
                 report.invalid(
@@ -119,6 +138,7 @@ impl Rules {
                     "may not be set if oldSelf is not used in rule",
                 );
             }
+
             for (name, expression) in [
                 ("rule", Some(&rule.condition)),
                 ("messageExpression", rule.message_expression.as_ref()),
@@ -134,6 +154,7 @@ impl Rules {
             }
             rules.push(rule);
         }
+
         Some(Rules {
             of,
             rules,
@@ -171,34 +192,45 @@ fn check_fields(source: &Value, path: Path<'_>, report: &mut Report) {
 }
 
 /// Converts a `fieldPath` such as `.limits['cpu']` to the form in errors. `None` if the schema lacks that field.
-fn resolve(mut rest: &str, mut schema: &Value) -> Option<String> {
+fn resolve(mut rest: &str, mut schema: JsonSchema<'_>) -> Option<String> {
     let mut path = String::new();
     while !rest.is_empty() {
         let (name, after) = match rest.strip_prefix('.') {
             Some(after) => after.split_at(after.find(['.', '[']).unwrap_or(after.len())),
             None => rest.strip_prefix("['")?.split_once("']")?,
         };
-        let property = &schema["properties"][name];
-        let values = &schema["additionalProperties"];
-        path += &if property.is_object() {
+        let property = schema.property(name);
+        let values = schema.additional_properties();
+        path += &if property.is_schema() {
             format!(".{name}")
         } else {
             format!("[{name}]")
         };
-        schema = [property, values].into_iter().find(|schema| schema.is_object())?;
+        schema = [property, values].into_iter().find(|schema| schema.is_schema())?;
         rest = after;
     }
     Some(path)
 }
 
+/// Returns a text without the white space around it, unless nothing is left.
+fn trimmed(text: &str) -> Option<&str> {
+    Some(text.trim()).filter(|text| !text.is_empty())
+}
+
 impl Rule {
-    fn compile(source: &Value, schema: &Value, of: &Type, path: Path<'_>, report: &mut Report) -> Option<Self> {
-        let text = |name: &str| source[name].as_str().map(str::trim).filter(|text| !text.is_empty());
-        let Some(rule) = text("rule") else {
+    fn compile(
+        source: ValidationRule<'_>,
+        schema: JsonSchema<'_>,
+        of: &Type,
+        path: Path<'_>,
+        report: &mut Report,
+    ) -> Option<Self> {
+        let Some(rule) = trimmed(source.rule()) else {
             report.required(path.field("rule"), "rule is not specified");
             return None;
         };
-        let has_optional_old = source["optionalOldSelf"] == true;
+
+        let has_optional_old = source.optional_old_self();
         let old = if has_optional_old {
             of.clone().optional()
         } else {
@@ -207,11 +239,17 @@ impl Rule {
         let environment = Environment::default()
             .variable("self", of.clone())
             .variable("oldSelf", old);
-        let field_path = resolve(text("fieldPath").unwrap_or_default(), schema);
+
+        let field_path = resolve(source.field_path().trim(), schema);
         if field_path.is_none() {
-            report.invalid(path.field("fieldPath"), &source["fieldPath"], "must be a valid path");
+            report.invalid(
+                path.field("fieldPath"),
+                &json!(source.field_path()),
+                "must be a valid path",
+            );
         }
-        let message_expression = text("messageExpression").and_then(|expression| {
+
+        let message_expression = trimmed(source.message_expression()).and_then(|expression| {
             let refuse = |error| {
                 report.invalid(
                     path.field("messageExpression"),
@@ -221,15 +259,17 @@ impl Rule {
             };
             environment.compile_string(expression).map_err(refuse).ok()
         });
+
+        let message = trimmed(source.message());
         let refuse = |error| report.invalid(path.field("rule"), &json!(rule), error);
         Some(Rule {
             condition: environment.compile_bool(rule).map_err(refuse).ok()?,
-            message: text("message").unwrap_or(rule).to_owned(),
-            has_message: text("message").is_some(),
+            message: message.unwrap_or(rule).to_owned(),
+            has_message: message.is_some(),
             message_expression,
             reason: REASONS
                 .into_iter()
-                .find(|reason| source["reason"] == *reason)
+                .find(|reason| source.reason() == *reason)
                 .unwrap_or_default(),
             field_path: field_path?,
             has_optional_old,

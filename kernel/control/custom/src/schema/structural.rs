@@ -5,21 +5,18 @@ mod list_types;
 use super::{
     RESOURCE_FIELDS, SchemaNode, TYPES,
     report::Report,
-    rules::{self, KEY as RULES, Place},
+    rules::{self, Place},
     validate::type_of,
 };
-use sampan_api::{MAX_OBJECT_BYTES, json::FieldValue};
+use sampan_api::{
+    MAX_OBJECT_BYTES,
+    json::FieldValue,
+    json_schema::{EMBEDDED, INT_OR_STRING, JsonSchema, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES},
+};
 use sampan_expressions::Budget;
 use sampan_kinds::schema::Path;
 use serde_json::{Value, json};
 use std::collections::HashSet;
-
-const EMBEDDED: &str = "x-kubernetes-embedded-resource";
-const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
-const LIST_KEYS: &str = "x-kubernetes-list-map-keys";
-const LIST_TYPE: &str = "x-kubernetes-list-type";
-const MAP_TYPE: &str = "x-kubernetes-map-type";
-const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
 /// Keys of JSON Schema that Kubernetes refuses.
 const UNSUPPORTED: [&str; 7] = [
@@ -54,6 +51,7 @@ const MAX_UNKNOWN: usize = 100;
 
 /// Checks the schema of a version.
 pub fn check(schema: &Value, path: Path<'_>, report: &mut Report) {
+    let schema = JsonSchema::new(schema);
     let known = report.causes.len();
     let mut checker = Checker {
         report,
@@ -64,6 +62,7 @@ pub fn check(schema: &Value, path: Path<'_>, report: &mut Report) {
     if report.causes.len() > known {
         return;
     }
+
     let root = SchemaNode::compile(schema, Place::ROOT, path, report);
     if root.rules_cost > rules::MAX_SCHEMA_COST {
         let what = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
@@ -114,6 +113,13 @@ fn is_set(value: &Value) -> bool {
     !value.is_null() && *value != false && *value != "" && *value != json!([])
 }
 
+fn restricts_more_than_names(metadata: JsonSchema<'_>) -> bool {
+    let mut keys = metadata.json().entries().map(|(key, _)| key.as_str());
+    let mut fields = metadata.properties().keys();
+    keys.any(|key| !["type", "properties", "description"].contains(&key))
+        || fields.any(|name| !["name", "generateName"].contains(&name))
+}
+
 struct Checker<'a> {
     report: &'a mut Report,
     /// The patterns that were compiled: generated schemas repeat them.
@@ -121,28 +127,21 @@ struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    fn root(&mut self, schema: &Value, path: Path<'_>) {
-        if is_set(&schema["type"]) && schema["type"] != "object" {
+    fn root(&mut self, schema: JsonSchema<'_>, path: Path<'_>) {
+        if is_set(schema.type_json()) && schema.type_() != "object" {
             self.report
-                .invalid(path.field("type"), &schema["type"], "must be object at the root");
+                .invalid(path.field("type"), schema.type_json(), "must be object at the root");
         }
-        if schema["nullable"] == true {
+        if schema.is_nullable() {
             self.report
                 .forbidden(path.field("nullable"), "nullable cannot be true at the root");
         }
-        if !schema["additionalProperties"].is_null() {
+        if schema.additional_properties().is_set() {
             self.report
                 .forbidden(path.field("additionalProperties"), "must not be used at the root");
         }
-        let metadata = &schema["properties"]["metadata"];
-        let keys = |value: &Value| value.entries().map(|(key, _)| key.clone()).collect::<Vec<_>>();
-        let restricts = keys(metadata)
-            .iter()
-            .any(|key| !["type", "properties", "description"].contains(&&**key))
-            || keys(&metadata["properties"])
-                .iter()
-                .any(|name| !["name", "generateName"].contains(&&**name));
-        if restricts {
+
+        if restricts_more_than_names(schema.property("metadata")) {
             let detail =
                 "must not specify anything other than name and generateName, but metadata is implicitly specified";
             self.report.forbidden(path.field("properties[metadata]"), detail);
@@ -151,12 +150,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the types of the fields that every resource has.
-    fn resource(&mut self, schema: &Value, path: Path<'_>) {
+    fn resource(&mut self, schema: JsonSchema<'_>, path: Path<'_>) {
         for (name, of) in RESOURCE_FIELDS.into_iter().zip(["string", "string", "object"]) {
-            let given = &schema["properties"][name];
-            if !given.is_null() && given["type"] != of {
+            let given = schema.property(name);
+            if given.is_set() && given.type_() != of {
                 let field = format_args!("{path}.properties[{name}].type");
-                self.report.invalid(field, &given["type"], format_args!("must be {of}"));
+                self.report
+                    .invalid(field, given.type_json(), format_args!("must be {of}"));
             }
         }
     }
@@ -166,6 +166,7 @@ impl<'a> Checker<'a> {
         let Value::Object(keys) = schema else {
             return self.report.invalid(path, schema, "must be a schema object");
         };
+
         for (key, value) in keys.iter().filter(|(_, value)| !value.is_null()) {
             let path = path.field(key);
             let is_texts = || value.as_array().is_some_and(|items| items.iter().all(Value::is_string));
@@ -209,63 +210,66 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks a schema and all below it. `place` ends the message about a missing type.
-    fn node(&mut self, schema: &'a Value, path: Path<'_>, place: &str) {
-        self.keys(schema, path);
-        let of = &schema["type"];
-        let values = &schema["additionalProperties"];
-        let has_properties = schema["properties"].as_object().is_some_and(|all| !all.is_empty());
-        if schema[EMBEDDED] == true {
-            self.embedded(schema, path, has_properties);
-        } else if !is_set(of) && schema[INT_OR_STRING] != true && schema[PRESERVE] != true {
-            self.report
-                .required(path.field("type"), &format!("must not be empty {place}"));
-        }
-        for key in [EMBEDDED, PRESERVE]
-            .into_iter()
-            .filter(|key| schema[INT_OR_STRING] == true && schema[key] == true)
-        {
-            self.report.invalid(
-                path.field(key),
-                &json!(true),
-                format_args!("must be false if {INT_OR_STRING} is true"),
-            );
-        }
-        if *of == "array" && schema["items"].is_null() {
-            self.report.required(path.field("items"), "must be specified");
-        }
-        if has_properties && !values.is_null() && *values != true {
-            let detail = "additionalProperties and properties are mutual exclusive";
-            self.report.forbidden(path.field("additionalProperties"), detail);
-        }
+    fn node(&mut self, schema: JsonSchema<'a>, path: Path<'_>, place: &str) {
+        self.keys(schema.json(), path);
+        self.structure(schema, path, place);
         list_types::check(schema, path, self.report);
-        self.alternatives(schema, path, schema[INT_OR_STRING] == true);
-        for (name, property) in schema["properties"].entries() {
-            self.node(
-                property,
-                Path::Key(&path.field("properties"), name),
-                "for specified object fields",
-            );
+        self.alternatives(schema, path, schema.is_int_or_string());
+
+        let of_field = "for specified object fields";
+        for (name, property) in schema.properties().iter() {
+            self.node(property, Path::Key(&path.field("properties"), name), of_field);
         }
-        for (key, place) in [
-            ("additionalProperties", "for specified object fields"),
-            ("items", "for specified array items"),
+        for (key, child, place) in [
+            ("additionalProperties", schema.additional_properties(), of_field),
+            ("items", schema.items(), "for specified array items"),
         ] {
-            if schema[key].is_object() {
-                self.node(&schema[key], path.field(key), place);
+            if child.is_schema() {
+                self.node(child, path.field(key), place);
             }
         }
     }
 
-    fn embedded(&mut self, schema: &Value, path: Path<'_>, has_properties: bool) {
-        if schema["type"] != "object" {
+    /// Checks that a schema gives its value exactly one structure.
+    fn structure(&mut self, schema: JsonSchema<'_>, path: Path<'_>, place: &str) {
+        if schema.is_embedded_resource() {
+            self.embedded(schema, path);
+        } else if !is_set(schema.type_json()) && !schema.is_int_or_string() && !schema.preserves_unknown_fields() {
+            self.report
+                .required(path.field("type"), &format!("must not be empty {place}"));
+        }
+
+        for (key, is_true) in [
+            (EMBEDDED, schema.is_embedded_resource()),
+            (PRESERVE, schema.preserves_unknown_fields()),
+        ] {
+            if is_true && schema.is_int_or_string() {
+                let detail = format_args!("must be false if {INT_OR_STRING} is true");
+                self.report.invalid(path.field(key), &json!(true), detail);
+            }
+        }
+
+        if schema.type_() == "array" && !schema.items().is_set() {
+            self.report.required(path.field("items"), "must be specified");
+        }
+
+        let values = schema.additional_properties();
+        if !schema.properties().is_empty() && values.is_set() && *values.json() != true {
+            let detail = "additionalProperties and properties are mutual exclusive";
+            self.report.forbidden(path.field("additionalProperties"), detail);
+        }
+    }
+
+    fn embedded(&mut self, schema: JsonSchema<'_>, path: Path<'_>) {
+        if schema.type_() != "object" {
             self.report
                 .required(path.field("type"), &format!("must be object if {EMBEDDED} is true"));
         }
-        if !has_properties && schema[PRESERVE] != true {
+        if schema.properties().is_empty() && !schema.preserves_unknown_fields() {
             let detail = format!("must not be empty if {EMBEDDED} is true without {PRESERVE}");
             self.report.required(path.field("properties"), &detail);
         }
-        if !schema["additionalProperties"].is_null() {
+        if schema.additional_properties().is_set() {
             self.report.forbidden(
                 path.field("additionalProperties"),
                 format_args!("must not be used if {EMBEDDED} is set"),
@@ -275,35 +279,41 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the `allOf`, `anyOf`, `oneOf` and `not` of a schema.
-    fn alternatives(&mut self, schema: &'a Value, path: Path<'_>, may_be_int_or_string: bool) {
+    fn alternatives(&mut self, schema: JsonSchema<'a>, path: Path<'_>, may_be_int_or_string: bool) {
         let is_int_or_string =
-            may_be_int_or_string && schema["anyOf"] == json!([{"type": "integer"}, {"type": "string"}]);
-        for key in ["allOf", "anyOf", "oneOf"]
-            .into_iter()
-            .filter(|key| !(is_int_or_string && *key == "anyOf"))
-        {
-            for (at, one) in schema[key].indexed() {
+            may_be_int_or_string && *schema.any_of().json() == json!([{"type": "integer"}, {"type": "string"}]);
+        for (key, list) in [
+            ("allOf", schema.all_of()),
+            ("anyOf", schema.any_of()),
+            ("oneOf", schema.one_of()),
+        ] {
+            if is_int_or_string && key == "anyOf" {
+                continue;
+            }
+            for (at, one) in list.iter().enumerate() {
                 let is_first = may_be_int_or_string && (key, at) == ("allOf", 0);
                 self.alternative(one, path.field(key).item(at), is_first);
             }
         }
-        if schema["not"].is_object() {
-            self.alternative(&schema["not"], path.field("not"), false);
+
+        if schema.negation().is_schema() {
+            self.alternative(schema.negation(), path.field("not"), false);
         }
     }
 
-    fn alternative(&mut self, schema: &'a Value, path: Path<'_>, may_be_int_or_string: bool) {
-        self.keys(schema, path);
-        for key in STRUCTURE.into_iter().filter(|key| is_set(&schema[key])) {
+    fn alternative(&mut self, schema: JsonSchema<'a>, path: Path<'_>, may_be_int_or_string: bool) {
+        self.keys(schema.json(), path);
+        for key in STRUCTURE.into_iter().filter(|key| is_set(&schema.json()[key])) {
             self.report.forbidden(path.field(key), "must be empty to be structural");
         }
         self.alternatives(schema, path, may_be_int_or_string);
-        for (name, property) in schema["properties"].entries() {
+
+        for (name, property) in schema.properties().iter() {
             let properties = path.field("properties");
             self.alternative(property, Path::Key(&properties, name), false);
         }
-        if schema["items"].is_object() {
-            self.alternative(&schema["items"], path.field("items"), false);
+        if schema.items().is_schema() {
+            self.alternative(schema.items(), path.field("items"), false);
         }
     }
 }

@@ -2,7 +2,10 @@
 //! messages, which is walked beside it.
 use super::Version;
 use crate::{autoscalers, events};
-use sampan_api::{kinds, rpc};
+use sampan_api::{
+    json_schema::{LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE},
+    kinds, rpc,
+};
 use sampan_kinds::{
     go_types::table::{self, Message, Table},
     schema::{Constraint, Field, FieldType, ListMerge, Schema, Scope, Type},
@@ -174,7 +177,7 @@ impl Definitions {
             schema["required"] = json!(required);
         }
         if of.is_atomic() {
-            schema["x-kubernetes-map-type"] = json!("atomic");
+            schema[MAP_TYPE] = json!("atomic");
         }
         schema
     }
@@ -203,15 +206,15 @@ impl Definitions {
         }
 
         match (&field.value, field.merge) {
-            (FieldType::List(_), ListMerge::Atomic) => schema["x-kubernetes-list-type"] = json!("atomic"),
-            (FieldType::List(_), ListMerge::Set) => schema["x-kubernetes-list-type"] = json!("set"),
+            (FieldType::List(_), ListMerge::Atomic) => schema[LIST_TYPE] = json!("atomic"),
+            (FieldType::List(_), ListMerge::Set) => schema[LIST_TYPE] = json!("set"),
             (FieldType::List(item), ListMerge::Key(key)) => {
                 let second = Schema::get().fields_of(item).and_then(Type::second_key);
-                schema["x-kubernetes-list-type"] = json!("map");
-                schema["x-kubernetes-list-map-keys"] = [key].into_iter().chain(second).collect();
+                schema[LIST_TYPE] = json!("map");
+                schema[LIST_KEYS] = [key].into_iter().chain(second).collect();
                 schema["x-kubernetes-patch-merge-key"] = json!(key);
             }
-            (FieldType::Map(_), _) if field.is_atomic_map() => schema["x-kubernetes-map-type"] = json!("atomic"),
+            (FieldType::Map(_), _) if field.is_atomic_map() => schema[MAP_TYPE] = json!("atomic"),
             _ => {}
         }
 
@@ -258,7 +261,7 @@ impl Definitions {
             }
             FieldType::Struct(_) | FieldType::Any => {
                 let Some(of) = Schema::get().fields_of(value) else {
-                    return json!({"x-kubernetes-preserve-unknown-fields": true});
+                    return json!({PRESERVE: true});
                 };
                 let message = upstream.and_then(|it| Table::get().message(it));
                 let message = message.or_else(|| Table::get().find("meta.k8s.io/v1", of.name));

@@ -1,9 +1,8 @@
 //! `explain TYPE[.FIELD]` for a custom kind: describes it from the schema of its definition.
 use super::layout::{header, unknown_field, wrap};
 use anyhow::Result;
-use sampan_api::KindInfo;
-use sampan_manifests::doc::{entries, list, plain, text};
-use serde_json::Value;
+use sampan_api::{KindInfo, json_schema::JsonSchema};
+use sampan_manifests::doc::plain;
 
 /// Describes a custom kind, or the field that the names lead to.
 ///
@@ -11,15 +10,14 @@ use serde_json::Value;
 /// If the server cannot be asked, or there is no such field.
 pub fn explain(kind: &KindInfo, names: &[&str], recursive: bool) -> Result<String> {
     let root = sampan_session::discovery::schema(kind)?;
-    let mut schema = &root;
+    let mut schema = JsonSchema::new(&root);
     let mut path = kind.singular.to_owned();
     let mut heading = String::new();
     for name in names {
         let parent = element(schema);
-        schema = &parent["properties"][name];
-        if schema.is_null() {
-            let known = entries(parent, "/properties").map(|(name, _)| name.as_str());
-            return Err(unknown_field(name, &path, known));
+        schema = parent.property(name);
+        if !schema.is_set() {
+            return Err(unknown_field(name, &path, parent.properties().keys()));
         }
         path = format!("{path}.{name}");
         heading = format!("FIELD: {name} {}\n\n", type_of(parent, name));
@@ -28,7 +26,7 @@ pub fn explain(kind: &KindInfo, names: &[&str], recursive: bool) -> Result<Strin
     let mut out = header(kind);
     out.push_str(&format!("{heading}DESCRIPTION:\n"));
     describe(schema, &mut out);
-    if entries(element(schema), "/properties").next().is_some() {
+    if !element(schema).properties().is_empty() {
         out.push_str("\nFIELDS:\n");
         fields(element(schema), 1, recursive, &mut out);
     }
@@ -37,48 +35,49 @@ pub fn explain(kind: &KindInfo, names: &[&str], recursive: bool) -> Result<Strin
 }
 
 /// Returns the schema of a list's items or a map's values, or else the schema itself.
-fn element(schema: &Value) -> &Value {
-    let inner = [&schema["items"], &schema["additionalProperties"]]
+fn element(schema: JsonSchema<'_>) -> JsonSchema<'_> {
+    let inner = [schema.items(), schema.additional_properties()]
         .into_iter()
-        .find(|inner| inner.is_object());
+        .find(|inner| inner.is_schema());
     inner.map_or(schema, element)
 }
 
 /// Returns the type of a field and whether it is required, as in `<[]Object> -required-`.
-fn type_of(parent: &Value, name: &str) -> String {
-    let is_required = list(parent, "/required").iter().any(|required| required == name);
+fn type_of(parent: JsonSchema<'_>, name: &str) -> String {
+    let is_required = parent.required().contains(name);
     let required = if is_required { " -required-" } else { "" };
-    format!("<{}>{required}", type_name(&parent["properties"][name]))
+    format!("<{}>{required}", type_name(parent.property(name)))
 }
 
-fn type_name(schema: &Value) -> String {
-    let values = &schema["additionalProperties"];
-    match text(schema, "/type") {
-        "array" => format!("[]{}", type_name(&schema["items"])),
-        "object" if values.is_object() => format!("map[string]{}", type_name(values)),
-        "" if schema["x-kubernetes-int-or-string"] == true => "IntOrString".to_owned(),
+fn type_name(schema: JsonSchema<'_>) -> String {
+    let values = schema.additional_properties();
+    match schema.type_() {
+        "array" => format!("[]{}", type_name(schema.items())),
+        "object" if values.is_schema() => format!("map[string]{}", type_name(values)),
+        "" if schema.is_int_or_string() => "IntOrString".to_owned(),
         "" | "object" => "Object".to_owned(),
         scalar => scalar.to_owned(),
     }
 }
 
-fn describe(schema: &Value, out: &mut String) {
-    let description = Some(text(schema, "/description")).filter(|description| !description.is_empty());
+fn describe(schema: JsonSchema<'_>, out: &mut String) {
+    let description = Some(schema.description()).filter(|description| !description.is_empty());
     description
         .unwrap_or("<no description>")
         .split("\n\n")
         .for_each(|paragraph| wrap(paragraph, out));
-    let values: Vec<String> = list(schema, "/enum").iter().map(plain).collect();
+
+    let values: Vec<String> = schema.enum_values().iter().map(plain).collect();
     if !values.is_empty() {
         wrap(&format!("One of: {}", values.join(", ")), out);
     }
-    if let Some(default) = schema.get("default") {
+    if let Some(default) = schema.json().get("default") {
         wrap(&format!("Default: {default}"), out);
     }
 }
 
-fn fields(parent: &Value, level: usize, recursive: bool, out: &mut String) {
-    for (at, (name, schema)) in entries(parent, "/properties").enumerate() {
+fn fields(parent: JsonSchema<'_>, level: usize, recursive: bool, out: &mut String) {
+    for (at, (name, schema)) in parent.properties().iter().enumerate() {
         let gap = if at == 0 || recursive { "" } else { "\n" };
         out.push_str(&format!(
             "{gap}{}{name}\t{}\n",
