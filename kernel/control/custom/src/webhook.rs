@@ -3,10 +3,13 @@ use super::{
     Converters, KindVersion,
     converters::{ConversionError, accept},
 };
-use sampan_api::{ApiError, Object, json::FieldValue, views::WebhookConversion};
+use sampan_api::{
+    ApiError, Object,
+    views::{self, List, WebhookConversion},
+};
 use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 /// The versions of ConversionReview, which have the same fields.
@@ -17,6 +20,24 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Size of the objects in one review, unless a single one is larger.
 const MAX_REVIEW_BYTES: usize = 3 << 20;
+
+views::declare! {
+    /// The answer of a webhook.
+    ConversionReview {
+        response: ConversionResponse<'a>;
+    }
+
+    ConversionResponse {
+        uid: &'a str;
+        result: Status<'a>;
+        converted_objects: List<'a, &'a Value> = "convertedObjects";
+    }
+
+    Status {
+        status: &'a str;
+        message: Option<&'a str>;
+    }
+}
 
 /// Returns the first version of ConversionReview that both the webhook and this server understand.
 pub fn review_version(webhook: WebhookConversion<'_>) -> Option<&str> {
@@ -70,18 +91,16 @@ async fn review(
     });
     let answer = converters.webhooks.call(&config, &review, TIMEOUT).await?;
 
-    let response = &answer["response"];
-    if response["uid"] != uid {
+    let response = ConversionReview::new(&answer).response();
+    if response.uid() != uid {
         return Err(ConversionError::NoUid);
     }
-    if response["result"]["status"] != "Success" {
-        let message = response["result"]["message"]
-            .as_str()
-            .unwrap_or("its result is not Success");
+    if response.result().status() != "Success" {
+        let message = response.result().message().unwrap_or("its result is not Success");
         return Err(ConversionError::Refused(message.chars().take(1024).collect()));
     }
 
-    let converted = response["convertedObjects"].items();
+    let converted = response.converted_objects();
     if converted.len() != objects.len() {
         return Err(ConversionError::Count(converted.len(), objects.len()));
     }

@@ -3,7 +3,10 @@ use crate::{
     difference,
     field_manager::{Apply, CustomVersion},
 };
-use sampan_api::{ApiError, Cause, Fields, Key, Meta, Object, Operation, Reason, Write, views::ObjectMeta};
+use sampan_api::{
+    ApiError, Cause, Fields, Key, Meta, Object, Operation, Reason, Write,
+    views::{ObjectMeta, metadata_of},
+};
 use sampan_kinds::{schema, validate};
 use sampan_state::merge_patch;
 use serde::Deserialize;
@@ -47,17 +50,14 @@ pub fn applied(
     }
 
     patch["apiVersion"] = next["apiVersion"].clone();
-    patch["metadata"][ObjectMeta::MANAGED_FIELDS] = next["metadata"][ObjectMeta::MANAGED_FIELDS].clone();
+    patch["metadata"][ObjectMeta::MANAGED_FIELDS] = metadata_of(&next).managed_fields().clone();
     let write = Write::new(key.clone(), Operation::Merge(patch));
     Ok(Some(write.expecting(stored.metadata.resource_version)))
 }
 
 /// Returns whether a patch comes from [`applied`], so that it has the managed fields that its result must have.
 pub fn is_applied(patch: &Value) -> bool {
-    let mut entries = patch["metadata"][ObjectMeta::MANAGED_FIELDS]
-        .as_array()
-        .into_iter()
-        .flatten();
+    let mut entries = metadata_of(patch).managed_fields().as_array().into_iter().flatten();
     entries.any(|entry| {
         entry["manager"]
             .as_str()

@@ -1,6 +1,6 @@
 //! The resource `bindings`: the older form of `pods/NAME/binding`, in which the body names the pod.
 use crate::{body, status::Failure};
-use sampan_api::{rpc, views::ObjectMeta};
+use sampan_api::{rpc, views::metadata_of};
 
 pub const RESOURCE: &str = "bindings";
 
@@ -19,7 +19,7 @@ pub fn kind() -> rpc::Kind {
 
 /// Returns the name of a Binding's pod.
 pub fn pod_name(json: &[u8]) -> Result<String, Failure> {
-    match ObjectMeta::new(&body::parse(json)?["metadata"]).name() {
+    match metadata_of(&body::parse(json)?).name() {
         "" => Err(Failure::bad_request(
             "a Binding needs the name of its pod in metadata.name",
         )),

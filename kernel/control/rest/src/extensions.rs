@@ -9,9 +9,32 @@ use futures::TryStreamExt;
 use http::{HeaderName, HeaderValue, Request, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use sampan_api::{ApiError, json::FieldValue, rpc};
+use sampan_api::{
+    ApiError, rpc,
+    views::{self, List},
+};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, io};
+
+views::declare! {
+    /// The discovery document of one group version.
+    ApiResourceList {
+        resources: List<'a, ApiResource<'a>>;
+    }
+
+    /// A resource, or a subresource if its name has a slash.
+    ApiResource {
+        name: &'a str;
+        singular_name: &'a str = "singularName";
+        namespaced: bool;
+        group: &'a str;
+        version: &'a str;
+        kind: &'a str;
+        verbs: List<'a, &'a str>;
+        short_names: List<'a, &'a str> = "shortNames";
+        categories: List<'a, &'a str>;
+    }
+}
 
 /// Returns true if an extension server answers for a group version.
 pub async fn has_server(api: &Backend, api_version: &str) -> Result<bool, Failure> {
@@ -70,35 +93,32 @@ pub fn aggregated(version: &str, service: &rpc::ApiService) -> Value {
     let Ok(list) = serde_json::from_slice::<Value>(&service.resources) else {
         return json!({"version": version, "freshness": "Stale"});
     };
-    // One value of a wrong type would make the whole document unreadable for clients.
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let texts = |list: &Value| Vec::from_iter(list.items().iter().map(text));
+
+    // Only typed values are passed on: one of a wrong type would make the whole document unreadable for clients.
     let mut resources: BTreeMap<&str, Value> = BTreeMap::new();
-    for entry in list["resources"].items() {
-        let name = entry["name"].text();
+    for entry in ApiResourceList::new(&list).resources() {
+        let name = entry.name();
         let (plural, subresource) = name.split_once('/').unwrap_or((name, ""));
-        let kind =
-            json!({"group": text(&entry["group"]), "version": text(&entry["version"]), "kind": text(&entry["kind"])});
-        let scope = if entry["namespaced"] == true {
-            "Namespaced"
-        } else {
-            "Cluster"
-        };
+        let kind = json!({"group": entry.group(), "version": entry.version(), "kind": entry.kind()});
+        let scope = if entry.namespaced() { "Namespaced" } else { "Cluster" };
+        let verbs = entry.verbs().to_vec();
+
         // Adapters of custom metrics list subresources without their parents.
         let resource = resources.entry(plural).or_insert_with(|| {
             json!({"resource": plural, "responseKind": {"group": "", "version": "", "kind": ""}, "scope": scope,
                 "singularResource": "", "verbs": [], "subresources": []})
         });
         if subresource.is_empty() {
-            (resource["responseKind"], resource["scope"]) = (kind, scope.into());
-            resource["singularResource"] = text(&entry["singularName"]).into();
-            for field in ["verbs", "shortNames", "categories"] {
-                resource[field] = texts(&entry[field]).into();
-            }
+            resource["responseKind"] = kind;
+            resource["scope"] = scope.into();
+            resource["singularResource"] = entry.singular_name().into();
+            resource["verbs"] = verbs.into();
+            resource["shortNames"] = entry.short_names().to_vec().into();
+            resource["categories"] = entry.categories().to_vec().into();
         } else if let Some(subresources) = resource["subresources"].as_array_mut() {
-            subresources
-                .push(json!({"subresource": subresource, "responseKind": kind, "verbs": texts(&entry["verbs"])}));
+            subresources.push(json!({"subresource": subresource, "responseKind": kind, "verbs": verbs}));
         }
     }
+
     json!({"version": version, "freshness": "Current", "resources": Vec::from_iter(resources.into_values())})
 }
