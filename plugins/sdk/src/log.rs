@@ -8,23 +8,23 @@
 use std::fmt::Display;
 
 pub fn debug(message: impl Display) {
-    write(Level::Debug, &message.to_string());
+    write(Severity::Debug, &message.to_string());
 }
 
 pub fn info(message: impl Display) {
-    write(Level::Info, &message.to_string());
+    write(Severity::Info, &message.to_string());
 }
 
 pub fn warn(message: impl Display) {
-    write(Level::Warn, &message.to_string());
+    write(Severity::Warn, &message.to_string());
 }
 
 pub fn error(message: impl Display) {
-    write(Level::Error, &message.to_string());
+    write(Severity::Error, &message.to_string());
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Level {
+enum Severity {
     Debug,
     Info,
     Warn,
@@ -32,18 +32,18 @@ enum Level {
 }
 
 #[cfg(target_arch = "wasm32")]
-fn write(level: Level, message: &str) {
+fn write(severity: Severity, message: &str) {
     use world_logging::sampan::controller0_2_0::logging;
-    let level = match level {
-        Level::Debug => logging::Level::Debug,
-        Level::Info => logging::Level::Info,
-        Level::Warn => logging::Level::Warn,
-        Level::Error => logging::Level::Error,
+    let level = match severity {
+        Severity::Debug => logging::Level::Debug,
+        Severity::Info => logging::Level::Info,
+        Severity::Warn => logging::Level::Warn,
+        Severity::Error => logging::Level::Error,
     };
     logging::log(level, message);
 }
 
 #[cfg(not(target_arch = "wasm32"))]
-fn write(level: Level, message: &str) {
-    eprintln!("{level:?}: {message}");
+fn write(severity: Severity, message: &str) {
+    eprintln!("{severity:?}: {message}");
 }

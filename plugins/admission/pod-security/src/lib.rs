@@ -13,7 +13,7 @@ use sampan_sdk::{
         ReplicaSet, ReplicationController, StatefulSet,
     },
 };
-use standards::{LATEST, Level, Standard};
+use standards::{LATEST, SecurityLevel, Standard};
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
@@ -83,8 +83,8 @@ impl Admission for PodSecurity {
 fn standard_of<'a>(label: impl Fn(&str) -> Option<&'a str>, mode: &str) -> Option<Standard> {
     let level = match label(&format!("{PREFIX}{mode}"))? {
         "privileged" => return None,
-        "baseline" => Level::Baseline,
-        _ => Level::Restricted,
+        "baseline" => SecurityLevel::Baseline,
+        _ => SecurityLevel::Restricted,
     };
     let version = label(&format!("{PREFIX}{mode}-version")).and_then(|text| text.strip_prefix("v1.")?.parse().ok());
     Some(Standard {

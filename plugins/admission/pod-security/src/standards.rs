@@ -62,21 +62,21 @@ const SELINUX_TYPES: [(&str, u32); 5] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Level {
+pub enum SecurityLevel {
     Baseline,
     Restricted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standard {
-    pub level: Level,
+    pub level: SecurityLevel,
     /// The minor version of Kubernetes.
     pub version: u32,
 }
 
 impl fmt::Display for Standard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let level = if self.level == Level::Baseline {
+        let level = if self.level == SecurityLevel::Baseline {
             "baseline"
         } else {
             "restricted"
@@ -110,7 +110,7 @@ impl Standard {
         checks.host();
         checks.privileges();
         checks.profiles(pod.metadata().annotations());
-        if self.level == Level::Restricted {
+        if self.level == SecurityLevel::Restricted {
             checks.restricted();
         }
         checks.found

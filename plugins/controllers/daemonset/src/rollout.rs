@@ -26,7 +26,7 @@ const POD: &[&str] = &[
 
 /// A node and the set's pods for it.
 #[derive(Default)]
-struct Node {
+struct NodePods {
     eligibility: Eligibility,
     /// The live pod of the newest revision.
     new: Option<Object>,
@@ -36,7 +36,7 @@ struct Node {
     others: Vec<Object>,
 }
 
-impl Node {
+impl NodePods {
     fn live(&self) -> impl Iterator<Item = &Object> {
         self.old.iter().chain(&self.new)
     }
@@ -56,7 +56,7 @@ pub struct Rollout<'a> {
     history: History<'a>,
     /// The manifest of new pods, without a node.
     pod: Value,
-    nodes: BTreeMap<String, Node>,
+    nodes: BTreeMap<String, NodePods>,
 }
 
 impl<'a> Rollout<'a> {
@@ -75,7 +75,7 @@ impl<'a> Rollout<'a> {
         let mut pod = placement::pod(set);
         pod[Pod::METADATA][ObjectMeta::LABELS][revisions::LABEL] = json!(hash);
 
-        let mut nodes: BTreeMap<String, Node> = BTreeMap::new();
+        let mut nodes: BTreeMap<String, NodePods> = BTreeMap::new();
         for node in snapshot.list(&Query::all("nodes").only(&["metadata.labels", "spec.taints"])) {
             let eligibility = placement::eligibility(Pod::new(&pod).spec(), &node);
             nodes.entry(node.key.name).or_default().eligibility = eligibility;
@@ -134,20 +134,20 @@ impl<'a> Rollout<'a> {
         }
         self.write(step, plan);
 
-        let live = || self.nodes.values().flat_map(Node::live);
+        let live = || self.nodes.values().flat_map(NodePods::live);
         let has_pods = |name: &str| live().any(|pod| revisions::of_pod(pod) == revisions::hash_of(name));
         self.history.prune(has_pods, plan);
         self.availability.requeue(live(), plan);
         self.status(plan);
     }
 
-    fn eligible(&self) -> impl Iterator<Item = (&String, &Node)> {
+    fn eligible(&self) -> impl Iterator<Item = (&String, &NodePods)> {
         self.nodes
             .iter()
             .filter(|(_, node)| node.eligibility == Eligibility::Eligible)
     }
 
-    fn is_served(&self, node: &Node) -> bool {
+    fn is_served(&self, node: &NodePods) -> bool {
         node.live().any(|pod| self.availability.is_available(pod))
     }
 
@@ -229,8 +229,8 @@ impl<'a> Rollout<'a> {
     }
 
     fn status(&self, plan: &mut Plan) {
-        let count = |counts: &dyn Fn(&Node) -> bool| self.eligible().filter(|(_, node)| counts(node)).count();
-        let has_pod = |node: &Node| node.live().chain(&node.others).any(is_live);
+        let count = |counts: &dyn Fn(&NodePods) -> bool| self.eligible().filter(|(_, node)| counts(node)).count();
+        let has_pod = |node: &NodePods| node.live().chain(&node.others).any(is_live);
         let desired = self.eligible().count();
         let available = count(&|node| self.is_served(node));
 

@@ -43,16 +43,16 @@ impl<'a> Altered<'a> {
     /// Removes a pod of the node.
     pub fn without(&mut self, pod: u32) {
         let mirror = &self.cluster.mirror;
-        if let (Some(slot), Some(class)) = (mirror.pod(pod), mirror.class_of(pod)) {
+        if let (Some(placed), Some(class)) = (mirror.pod(pod), mirror.class_of(pod)) {
             self.room.remove_pod(&class.demand);
-            self.shift(slot.class, slot.ending, -1);
+            self.shift(placed.class, placed.ending, -1);
         }
     }
 
     /// Adds a removed pod again.
     pub fn with_again(&mut self, pod: u32) {
-        if let Some(slot) = self.cluster.mirror.pod(pod) {
-            self.with(slot.class, slot.ending);
+        if let Some(placed) = self.cluster.mirror.pod(pod) {
+            self.with(placed.class, placed.ending);
         }
     }
 

@@ -5,8 +5,8 @@ use crate::{
         CLASSES, PROVISIONING, SELECTED_NODE, VOLUMES, annotation, capacity, claim_ref, data_source, has_driver,
         is_for, modes_differ, node_of, populator_source, request, selector, selects, volumes_of,
     },
+    parsed::{Claim, Class, Volume},
     provision, remote,
-    view::{Claim, Class, Volume},
 };
 use sampan_sdk::{
     controller::{Object, Query},

@@ -2,7 +2,7 @@
 use crate::{
     Reconciliation,
     objects::{CLASSES, NO_PROVISIONER, SELECTED_NODE, annotation, data_source, node_of, request},
-    view::{Claim, Class, Volume},
+    parsed::{Claim, Class, Volume},
 };
 use sampan_sdk::{
     controller::Object,

@@ -2,8 +2,8 @@
 use crate::{
     RETRY_MS, Reconciliation, external,
     objects::{capacity, finalizer, has_driver, is_for, request, text},
+    parsed::{Claim, Volume},
     quantity,
-    view::{Claim, Volume},
 };
 use sampan_sdk::views::{PersistentVolumeClaimCondition, PersistentVolumeClaimStatus};
 use serde_json::json;

@@ -2,7 +2,7 @@
 use crate::{
     Reconciliation,
     objects::{NO_PROVISIONER, PROVISIONED_BY, capacity, has_driver, node_of, request},
-    view::{Claim, Class, Csi, Volume, VolumeSnapshot},
+    parsed::{Claim, Class, Csi, Volume, VolumeSnapshot},
 };
 use sampan_sdk::views::TypedObjectReference;
 use serde_json::{Value, json};

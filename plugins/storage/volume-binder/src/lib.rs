@@ -8,6 +8,7 @@ mod claim;
 mod external;
 mod modify;
 mod objects;
+mod parsed;
 mod pod;
 mod provision;
 mod quantity;
@@ -15,17 +16,16 @@ mod remote;
 mod snapshot;
 #[cfg(test)]
 mod tests;
-mod view;
 mod volume;
 
 use objects::{ATTRIBUTES_CLASSES, CLAIMS, CLASSES, PLUGINS, SNAPSHOTS, VOLUMES};
+use parsed::{Claim, Class, Parsed, Volume};
 use sampan_sdk::{
     controller::{Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description},
     views::PluginSpec,
 };
 use serde::de::DeserializeOwned;
 use std::cell::OnceCell;
-use view::{Claim, Class, View, Volume};
 
 /// Retry delay for an object that waits for something that is not watched.
 const RETRY_MS: u64 = 5_000;
@@ -69,10 +69,10 @@ impl Controller for VolumeBinder {
             unreadable: OnceCell::new(),
         };
         match (key.resource.as_str(), state.get(key)) {
-            (CLAIMS, Some(claim)) => run.with_view(claim, Reconciliation::claim),
-            (VOLUMES, Some(volume)) => run.with_view(volume, Reconciliation::volume),
-            (SNAPSHOTS, Some(snapshot)) => run.with_view(snapshot, Reconciliation::snapshot),
-            ("pods", Some(pod)) => run.with_view(pod, Reconciliation::pod),
+            (CLAIMS, Some(claim)) => run.with_parsed(claim, Reconciliation::claim),
+            (VOLUMES, Some(volume)) => run.with_parsed(volume, Reconciliation::volume),
+            (SNAPSHOTS, Some(snapshot)) => run.with_parsed(snapshot, Reconciliation::snapshot),
+            ("pods", Some(pod)) => run.with_parsed(pod, Reconciliation::pod),
             (ATTRIBUTES_CLASSES, Some(class)) => run.attributes_class(&class),
             (CLASSES, Some(_)) => run.requeue_pending(&Query::all(CLAIMS)),
             (PLUGINS, Some(plugin)) if PluginSpec::new(plugin.spec()).world() == "storage" => {
@@ -121,13 +121,13 @@ impl Reconciliation<'_> {
     }
 
     /// Returns `None` for an unreadable object. A warning then replaces the whole plan.
-    fn read<Spec: DeserializeOwned>(&self, object: Object) -> Option<View<Spec>> {
-        View::new(object).map_err(|message| self.unreadable.set(message)).ok()
+    fn read<Spec: DeserializeOwned>(&self, object: Object) -> Option<Parsed<Spec>> {
+        Parsed::new(object).map_err(|message| self.unreadable.set(message)).ok()
     }
 
-    fn with_view<Spec: DeserializeOwned>(&mut self, object: Object, reconcile: fn(&mut Self, &View<Spec>)) {
-        if let Some(view) = self.read(object) {
-            reconcile(self, &view);
+    fn with_parsed<Spec: DeserializeOwned>(&mut self, object: Object, reconcile: fn(&mut Self, &Parsed<Spec>)) {
+        if let Some(parsed) = self.read(object) {
+            reconcile(self, &parsed);
         }
     }
 

@@ -2,7 +2,7 @@
 use crate::{
     RETRY_MS, Reconciliation,
     objects::{CLAIMS, VOLUMES, annotation, finalizer, has_driver},
-    view::{Claim, Volume},
+    parsed::{Claim, Volume},
 };
 use sampan_sdk::{
     Value,

@@ -1,5 +1,5 @@
 //! Names and fields that volumes, claims and snapshots share. `kernel/api/src/storage.rs` has the kernel's side.
-use crate::view::{Claim, Volume};
+use crate::parsed::{Claim, Volume};
 pub use sampan_sdk::items;
 use sampan_sdk::{
     controller::{Key, Object, Query},

@@ -2,7 +2,7 @@
 use crate::{
     RETRY_MS, Reconciliation,
     objects::{CLAIMS, SELECTED_NODE, annotation},
-    view::{Pod, PodSpec},
+    parsed::{Pod, PodSpec},
 };
 use sampan_sdk::{
     controller::{Object, Query},

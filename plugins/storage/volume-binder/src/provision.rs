@@ -5,8 +5,8 @@ use crate::{
         ATTRIBUTES_CLASSES, NO_PROVISIONER, NODE, PLUGINS, PROVISIONED_BY, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES,
         claim_ref, data_source, node_of, selector, selects,
     },
+    parsed::{Claim, Class, SnapshotSpec},
     snapshot,
-    view::{Claim, Class, SnapshotSpec},
 };
 use sampan_sdk::{
     controller::{Object, Query},

@@ -2,7 +2,7 @@
 use crate::{
     Reconciliation,
     objects::{NODE, node_of},
-    view::Volume,
+    parsed::Volume,
 };
 use sampan_sdk::controller::Object;
 use serde_json::{Value, json};

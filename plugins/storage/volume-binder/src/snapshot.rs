@@ -2,8 +2,8 @@
 use crate::{
     RETRY_MS, Reconciliation,
     objects::{MOVE_TO, NODE, SNAPSHOTS, SOURCE, VOLUMES, finalizer, has_driver, is_for, node_of},
+    parsed::VolumeSnapshot,
     quantity,
-    view::VolumeSnapshot,
 };
 use sampan_sdk::{
     controller::Query,

@@ -4,7 +4,7 @@
 use crate::{
     RETRY_MS, Reconciliation, external,
     objects::{CLAIMS, DELETE_DATA, PROVISIONING, annotation, claim_of, finalizer, has_driver, is_for, node_of},
-    view::{Data, Volume},
+    parsed::{Data, Volume},
 };
 use sampan_sdk::{
     controller::{Object, Query},

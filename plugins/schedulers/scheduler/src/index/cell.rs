@@ -1,5 +1,5 @@
 //! A cell of the index: nodes that differ only in their free resources, ordered by rank.
-use super::{NONE, slots::Slots};
+use super::{NONE, positions::NodePositions};
 use sampan_sdk::scheduler::types::Rule;
 use std::collections::BinaryHeap;
 
@@ -74,12 +74,12 @@ impl Cell {
     }
 
     /// Returns the best rank in the cell, and the number of outdated entries that were dropped.
-    pub fn top(&mut self, own: u32, slots: &Slots) -> (Option<u64>, usize) {
+    pub fn top(&mut self, own: u32, positions: &NodePositions) -> (Option<u64>, usize) {
         let mut dropped = 0;
         while let Some(rank) = self.heap.peek().copied() {
-            let counts = slots
+            let counts = positions
                 .get(node(rank))
-                .is_some_and(|slot| slot.cell == own && u64::from(slot.rank) == rank >> 32);
+                .is_some_and(|position| position.cell == own && u64::from(position.rank) == rank >> 32);
             if counts {
                 return (Some(rank), dropped);
             }

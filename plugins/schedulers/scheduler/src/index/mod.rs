@@ -12,17 +12,17 @@
 mod cell;
 mod choose;
 mod layout;
+mod positions;
 mod refuse;
 mod rows;
 mod scratch;
 mod settle;
-mod slots;
 mod spread;
 
 use crate::{Cluster, hashing::Map, mirror::Touched, preempt::Ranking, rules::Rules, score::Scores};
 use cell::{Cell, rank};
+use positions::NodePositions;
 use sampan_sdk::scheduler::types::Rule;
-use slots::Slots;
 use std::rc::Rc;
 
 pub use layout::Layout;
@@ -47,7 +47,7 @@ struct Base {
 
 /// An index of nodes for a set of rules.
 ///
-/// A cell's `live` is the number of nodes that `slots` assigns to it. The heap of an open cell has an entry with the current rank
+/// A cell's `live` is the number of nodes that `positions` assigns to it. The heap of an open cell has an entry with the current rank
 /// of each of these nodes, and may have outdated ones.
 pub struct Index {
     rules: Rc<Rules>,
@@ -63,7 +63,7 @@ pub struct Index {
     cells: Vec<Cell>,
     cell_ids: Map<Vec<i32>, u32>,
     closed: Map<Vec<Rule>, u32>,
-    slots: Slots,
+    positions: NodePositions,
     /// A buffer for lookups.
     key: Vec<i32>,
     /// The position in the mirror's journal up to which changes are included.
@@ -92,10 +92,10 @@ impl Index {
     pub fn build(context: &ScoreContext<'_>, rules: Rc<Rules>, layout: Rc<Layout>) -> Self {
         let mirror = &context.cluster.mirror;
         let mut index = Index {
-            slots: if layout.is_base() {
-                Slots::All(Vec::with_capacity(mirror.node_numbers()))
+            positions: if layout.is_base() {
+                NodePositions::All(Vec::with_capacity(mirror.node_numbers()))
             } else {
-                Slots::Few(Map::default())
+                NodePositions::Few(Map::default())
             },
             layout,
             rules,
@@ -140,7 +140,7 @@ impl Index {
         let most = if base {
             mirror.node_count()
         } else {
-            4 * self.slots.size() + 64
+            4 * self.positions.size() + 64
         };
         let images_moved = !self.rules.images.is_empty() && self.image_version != mirror.image_version;
         let sparse = self.cells.len() > 64 + 2 * self.cells.iter().filter(|cell| cell.live > 0).count();
@@ -150,7 +150,7 @@ impl Index {
             let ranking = self.ranking.take();
             *self = Index::build(context, self.rules.clone(), self.layout.clone());
             (self.used, self.ranking) = (used, ranking);
-            return self.slots.size();
+            return self.positions.size();
         };
 
         let looked_at = touched.len();
@@ -163,7 +163,7 @@ impl Index {
         }
         self.seen = mirror.journal.end();
 
-        if self.entries > 4 * self.slots.size() + 64 {
+        if self.entries > 4 * self.positions.size() + 64 {
             self.compact();
         }
         looked_at
@@ -171,13 +171,13 @@ impl Index {
 
     /// Returns the approximate size in entries.
     pub fn size(&self) -> usize {
-        self.slots.size().max(self.entries / 2)
+        self.positions.size().max(self.entries / 2)
     }
 
     /// Removes a node from its cell.
     fn leave(&mut self, id: u32) {
-        if let Some(slot) = self.slots.remove(id) {
-            self.cells[slot.cell as usize].live -= 1;
+        if let Some(position) = self.positions.remove(id) {
+            self.cells[position.cell as usize].live -= 1;
         }
     }
 
@@ -189,10 +189,10 @@ impl Index {
         }
         let cells = &mut self.cells;
         let entries = &mut self.entries;
-        self.slots.each(|node, slot| {
-            let cell = &mut cells[slot.cell as usize];
+        self.positions.each(|node, position| {
+            let cell = &mut cells[position.cell as usize];
             if cell.against.is_empty() {
-                cell.push(rank(slot.rank, node));
+                cell.push(rank(position.rank, node));
                 *entries += 1;
             }
         });

@@ -82,7 +82,7 @@ impl Pair<'_> {
         let mut aside = Vec::new();
         let best = loop {
             match self.base.top(row.cell) {
-                Some(rank) if marks.slots.get(cell::node(rank)).is_some() => {
+                Some(rank) if marks.positions.get(cell::node(rank)).is_some() => {
                     aside.extend(self.base.cells[row.cell as usize].pop());
                 }
                 top => break top,
@@ -102,7 +102,7 @@ fn open(index: &Index) -> impl Iterator<Item = (u32, &cell::Cell)> {
 
 impl Index {
     pub(super) fn top(&mut self, number: u32) -> Option<u64> {
-        let (top, dropped) = self.cells[number as usize].top(number, &self.slots);
+        let (top, dropped) = self.cells[number as usize].top(number, &self.positions);
         self.entries -= dropped;
         top
     }

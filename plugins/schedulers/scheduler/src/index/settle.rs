@@ -2,7 +2,7 @@
 use super::{
     Base, Index, NONE, ScoreContext,
     cell::{self, Cell},
-    slots::Slot,
+    positions::NodePosition,
 };
 use crate::{
     hashing::Map,
@@ -15,14 +15,14 @@ use sampan_sdk::scheduler::types::Rule;
 impl Index {
     /// Moves a node to the cell and rank of its current state.
     pub(super) fn update_node(&mut self, context: &ScoreContext<'_>, node: &Node, shape: bool) {
-        let old = self.slots.get(node.id);
+        let old = self.positions.get(node.id);
         let base = match old.filter(|_| !shape) {
             Some(old) => old.base,
             None => self.base_of(context, node),
         };
         let (cell, rank) = self.place_of(context, node, base);
-        let slot = Slot { base, cell, rank };
-        if old == Some(slot) {
+        let position = NodePosition { base, cell, rank };
+        if old == Some(position) {
             return;
         }
         if let Some(old) = old {
@@ -34,7 +34,7 @@ impl Index {
             home.push(cell::rank(rank, node.id));
             self.entries += 1;
         }
-        self.slots.set(node.id, slot);
+        self.positions.set(node.id, position);
     }
 
     fn base_of(&mut self, context: &ScoreContext<'_>, node: &Node) -> u32 {
@@ -160,7 +160,7 @@ impl Index {
 
     /// Returns the cell for a key. The node's current cell is checked first, since most changes do not move a node.
     fn cell_by(&mut self, key: &[i32], node: u32) -> u32 {
-        let now = self.slots.get(node).map_or(NONE, |slot| slot.cell);
+        let now = self.positions.get(node).map_or(NONE, |position| position.cell);
         let same = |cell: &&Cell| cell.base.cast_signed() == key[0] && cell.locals == key[1..];
         if self.cells.get(now as usize).filter(same).is_some() {
             return now;

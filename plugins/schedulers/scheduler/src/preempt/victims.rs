@@ -77,8 +77,8 @@ pub fn victims(cluster: &Cluster, rules: &Rules, node: &Node) -> Option<(Cost, V
         return None;
     }
 
-    potential.retain(|pod| mirror.pod(*pod).is_some_and(|slot| !slot.ending));
-    let start = |pod: u32| mirror.pod(pod).map_or(0, |slot| slot.start);
+    potential.retain(|pod| mirror.pod(*pod).is_some_and(|placed| !placed.ending));
+    let start = |pod: u32| mirror.pod(pod).map_or(0, |placed| placed.start);
     potential.sort_unstable_by_key(|pod| (Reverse(mirror.priority_of(*pod)), start(*pod), *pod));
 
     let (violating, harmless) = split_by_budgets(cluster, &potential);

@@ -6,30 +6,30 @@ use serde_json::{Map, Value};
 use std::ops::Deref;
 
 /// An object with the fields that are read from it.
-pub struct View<Spec> {
+pub struct Parsed<Spec> {
     object: Object,
     pub spec: Spec,
     pub status: Status,
 }
 
-pub type Claim = View<ClaimSpec>;
-pub type Volume = View<VolumeSpec>;
-pub type Class = View<ClassSpec>;
-pub type VolumeSnapshot = View<SnapshotSpec>;
-pub type Pod = View<PodSpec>;
+pub type Claim = Parsed<ClaimSpec>;
+pub type Volume = Parsed<VolumeSpec>;
+pub type Class = Parsed<ClassSpec>;
+pub type VolumeSnapshot = Parsed<SnapshotSpec>;
+pub type Pod = Parsed<PodSpec>;
 
-impl<Spec: DeserializeOwned> View<Spec> {
+impl<Spec: DeserializeOwned> Parsed<Spec> {
     pub fn new(object: Object) -> Result<Self, String> {
         let describe =
             |error: serde_json::Error| format!("cannot read {}/{}: {error}", object.key.resource, object.name());
         // Classes have their fields at the top.
         let spec = json_view::read(object.json.get("spec").unwrap_or(&object.json)).map_err(describe)?;
         let status = json_view::read(object.status()).map_err(describe)?;
-        Ok(View { object, spec, status })
+        Ok(Parsed { object, spec, status })
     }
 }
 
-impl<Spec> Deref for View<Spec> {
+impl<Spec> Deref for Parsed<Spec> {
     type Target = Object;
 
     fn deref(&self) -> &Object {
