@@ -71,6 +71,7 @@ impl Proxy {
         if original.is_end_stream() {
             return Body::empty();
         }
+
         let (sender, frames) = mpsc::unbounded_channel();
         let proxy = self.clone();
         let mut sender = Some(sender);
@@ -95,6 +96,7 @@ impl Proxy {
             }
             Poll::Ready(next)
         });
+
         Body::filtered(CopiedBody { frames, left }.boxed_unsync())
     }
 
