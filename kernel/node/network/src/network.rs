@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use sampan_api::{
     plugin::{PluginSpec, World},
     rpc::NodeDiff,
+    views::PodStatus,
 };
 use sampan_client::{BatchWriter, ControlPlane, FailureSource, Failures};
 use sampan_data_plane::{DataPlane, tables::Settings};
@@ -397,7 +398,7 @@ impl Network {
             let lacks_address = self.ask(|answer| {
                 ControllerEvent::Inspection(Box::new(move |controller| {
                     let status = controller.objects.get(&pod).map(|pod| pod.field_value("status"));
-                    let _ = answer.send(status.is_some_and(|status| status["podIP"].is_null()));
+                    let _ = answer.send(status.is_some_and(|status| !PodStatus::new(&status).has(PodStatus::POD_IP)));
                 }))
             });
             if !lacks_address.await {
