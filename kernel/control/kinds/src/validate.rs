@@ -351,6 +351,21 @@ mod tests {
     }
 
     #[test]
+    fn only_a_deployment_has_the_rules_of_a_strategy() {
+        let mut object = deployment(1.into());
+        object["spec"]["strategy"] = serde_json::json!({"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 0}});
+        let causes = check(object.clone()).unwrap_err();
+        assert_eq!(causes[0].field, "spec.strategy.rollingUpdate.maxUnavailable");
+
+        object["kind"] = "ReplicaSet".into();
+        let warnings = check(object).unwrap();
+        assert!(
+            warnings[0].starts_with("unknown field \"spec.strategy\""),
+            "{warnings:?}"
+        );
+    }
+
+    #[test]
     fn warns_of_unknown_fields_by_path() {
         let mut odd = deployment(1.into());
         odd["spec"]["template"]["spec"]["containers"][0]["imagee"] = "x".into();

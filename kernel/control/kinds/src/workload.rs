@@ -8,8 +8,7 @@ use crate::{
 use sampan_api::{
     LabelSelector,
     views::{
-        Container, DeploymentSpec, DeploymentStrategy, PodSpec, PodTemplateSpec, ReplicaSet, ReplicaSetSpec,
-        RollingUpdateDeployment,
+        Container, DeploymentStrategy, PodSpec, PodTemplateSpec, ReplicaSet, ReplicaSetSpec, RollingUpdateDeployment,
     },
 };
 use sampan_printers::columns::{Column, selector, wide};
@@ -72,7 +71,6 @@ pub fn short_name(object: &Document, appended: &str, causes: &mut Causes) {
 pub fn replicated(spec: WorkloadSpec<'_>, causes: &mut Causes) {
     pod::validation::spec("spec.template.spec", spec.template().spec(), &["Always"], causes);
     selector_matches_template(spec, causes);
-    rolling_update(DeploymentSpec::new(spec.json()).strategy().rolling_update(), causes);
 }
 
 /// As [`replicated`], for a kind that has only its selector to tell its pods by. A Deployment adds a label to the selector.
@@ -100,7 +98,8 @@ pub fn selector_matches_template(spec: WorkloadSpec<'_>, causes: &mut Causes) {
     causes.add(field, message);
 }
 
-fn rolling_update(rolling: RollingUpdateDeployment<'_>, causes: &mut Causes) {
+/// Checks the limits of a Deployment's rollout.
+pub fn rolling_update(rolling: RollingUpdateDeployment<'_>, causes: &mut Causes) {
     let mut zeros = 0;
     for name in [
         RollingUpdateDeployment::MAX_SURGE,

@@ -55,6 +55,7 @@ fn only_for_rolling_update(field: &str, strategy: DeploymentStrategy<'_>, causes
 fn validate(object: &Document, causes: &mut Causes) {
     let spec = object.get(Deployment::SPEC);
     workload::replicated(workload::spec(object), causes);
+    workload::rolling_update(spec.strategy().rolling_update(), causes);
     only_for_rolling_update("spec.strategy.rollingUpdate", spec.strategy(), causes);
 
     let ready = spec.min_ready_seconds();
