@@ -194,6 +194,7 @@ impl Reader {
             }
             None => Vec::new(),
         };
+
         let selected: Vec<_> = {
             let stored = custom.is_none().then(|| listing.list_after(selection, after));
             let all = viewed.into_iter().chain(stored.into_iter().flatten());
@@ -204,6 +205,7 @@ impl Reader {
             });
             shown.take(limit.saturating_add(1)).collect()
         };
+
         let bytes: usize = selected.iter().map(|(_, object)| object.weight()).sum();
         let encode = async move { self.encode_page(listing.revision, selected, limit) };
         offload(bytes / ENCODING_DIVISOR, encode.boxed()).await
