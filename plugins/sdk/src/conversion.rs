@@ -36,7 +36,7 @@ pub use crate::lifecycle::{Description, description};
 #[doc(hidden)]
 pub use world_conversion as bindings;
 
-use crate::Value;
+use crate::{Value, views::AnyObject};
 
 /// A policy that converts objects. Its answers must depend on the arguments and the configuration alone.
 pub trait Conversion: Default + 'static {
@@ -65,7 +65,7 @@ pub trait Conversion: Default + 'static {
 /// As [`Conversion::convert`].
 pub fn converted(policy: &impl Conversion, mut object: Value, api_version: &str) -> Result<Value, String> {
     let version = |api_version: &str| api_version.rsplit('/').next().unwrap_or_default().to_owned();
-    let from = version(object["apiVersion"].as_str().unwrap_or_default());
+    let from = version(AnyObject::new(&object).api_version());
     policy.convert(&mut object, &from, &version(api_version))?;
     put(&mut object, "apiVersion", api_version.into())?;
     Ok(object)

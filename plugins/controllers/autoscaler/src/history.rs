@@ -1,8 +1,8 @@
 //! `status.history`: the earlier recommendations and changes that stabilization windows and scaling policies count.
 //!
 //! A recommendation is stored with the time at which another one replaced it, so a steady load causes no writes.
-use crate::millis;
-use sampan_sdk::{Value, items, serde_json::json};
+use crate::formats::{StoredEntry, StoredHistory, millis};
+use sampan_sdk::{Value, serde_json::json};
 
 /// An entry that is further in the future comes from a wrong clock.
 const MAX_CLOCK_SKEW_MS: u64 = 60_000;
@@ -22,13 +22,13 @@ pub struct History {
 
 impl History {
     pub fn from_json(json: &Value) -> Self {
-        let entry = |entry: &Value| Some((entry["replicas"].as_i64()?, entry["atMs"].as_u64()?));
-        let entries = |field: &str| items(&json[field]).iter().filter_map(entry).collect();
+        let stored = StoredHistory::new(json);
+        let entry = |entry: StoredEntry<'_>| Some((entry.replicas()?, u64::try_from(entry.at_ms()?).ok()?));
         History {
-            recommended: json["recommended"].as_i64(),
-            replaced: entries("replaced"),
-            changes: entries("changes"),
-            written_ms: millis(&json["writtenMs"]),
+            recommended: stored.recommended(),
+            replaced: stored.replaced().iter().filter_map(entry).collect(),
+            changes: stored.changes().iter().filter_map(entry).collect(),
+            written_ms: millis(stored.written_ms()),
         }
     }
 

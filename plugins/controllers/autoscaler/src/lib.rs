@@ -3,6 +3,7 @@
 //! The leader measures the pods, and the snapshot has its latest sample. Earlier decisions are in the autoscaler's
 //! status. So the controller keeps nothing between calls, and another leader or plugin continues where it stopped.
 mod behavior;
+mod formats;
 mod history;
 mod metric;
 mod pods;
@@ -13,6 +14,7 @@ mod waking;
 mod zero;
 
 use behavior::Behavior;
+use formats::{Sample, millis};
 use metric::{Metric, Proposal};
 use sampan_sdk::{
     Value,
@@ -94,6 +96,7 @@ fn reconcile_autoscaler(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &
     };
 
     let sample = latest_sample(&autoscaler, snapshot, now_ms);
+    let sample = sample.as_ref().map(Sample::new);
     let mut status = Status::of(&autoscaler, now_ms);
     let target = Target::of(&autoscaler, snapshot);
     waking::publish_labels(&autoscaler, target.as_ref().ok(), snapshot, plan);
@@ -105,7 +108,7 @@ fn reconcile_autoscaler(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &
                 replicas,
                 reason,
                 at_ms,
-            }) = decide(&autoscaler, &target, sample.as_ref(), &mut status)
+            }) = decide(&autoscaler, &target, sample, &mut status)
             {
                 plan.patch(&target.object, target.patch(replicas));
                 plan.normal(
@@ -126,7 +129,7 @@ fn reconcile_autoscaler(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &
 
     // A change of an idle autoscaler or of its target triggers the next call.
     if !is_idle {
-        let due_ms = sample.map(|sample| millis(&sample["nextMs"]));
+        let due_ms = sample.map(|sample| millis(sample.next_ms()));
         let next = due_ms.and_then(|due_ms| (due_ms + SAMPLING_MS).checked_sub(now_ms));
         plan.requeue_after(
             key,
@@ -153,7 +156,7 @@ fn latest_sample(autoscaler: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> O
     let mut found = snapshot.get(&Key::new(AUTOSCALERS, &autoscaler.key.namespace, &name))?;
     let is_of_this = found.uid() == autoscaler.uid() && found.generation() == autoscaler.generation();
     let sample = found.json["sample"].take();
-    (is_of_this && now_ms <= millis(&sample["nextMs"]) + MAX_LATE_MS).then_some(sample)
+    (is_of_this && now_ms <= millis(Sample::new(&sample).next_ms()) + MAX_LATE_MS).then_some(sample)
 }
 
 /// A change of the target's replicas.
@@ -168,7 +171,7 @@ struct Rescale {
 fn decide(
     autoscaler: &Object,
     target: &Target<'_>,
-    sample: Option<&Value>,
+    sample: Option<Sample<'_>>,
     status: &mut Status<'_>,
 ) -> Option<Rescale> {
     let behavior = Behavior::of(autoscaler);
@@ -190,10 +193,10 @@ fn decide(
     }
 
     // A sample from before the last change shows the load of another number of pods.
-    let sample = sample.filter(|sample| millis(&sample["atMs"]) > status.history.last_change_ms())?;
-    let at_ms = millis(&sample["atMs"]);
+    let sample = sample.filter(|sample| millis(sample.at_ms()) > status.history.last_change_ms())?;
+    let at_ms = millis(sample.at_ms());
     status.set_replicas(current, current);
-    if let Some(other) = sample["sharedWith"].as_str() {
+    if let Some(other) = sample.shared_with() {
         let cause = format!("the autoscaler \"{other}\" selects the same pods: delete one of the two");
         status.fail(ACTIVE, "AmbiguousSelector", &cause);
         return None;
@@ -229,7 +232,7 @@ fn decide(
 fn recommend(
     autoscaler: &Object,
     target: &Target<'_>,
-    sample: &Value,
+    sample: Sample<'_>,
     status: &mut Status<'_>,
 ) -> Option<(i64, String)> {
     let pods = target.pods();
@@ -281,14 +284,6 @@ fn recommend(
         &format!("the replicas follow {metric}"),
     );
     Some((replicas, metric))
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn millis(value: &Value) -> u64 {
-    value.as_u64().unwrap_or_default()
 }
 
 sampan_sdk::export_controller!(Autoscaler);

@@ -1,5 +1,9 @@
 //! The number of replicas that one metric proposes: the pods, times the ratio of the metric to its target.
-use crate::{millis, pods, quantity, target::Target};
+use crate::{
+    formats::{Measured, Sample, millis},
+    pods, quantity,
+    target::Target,
+};
 use sampan_sdk::{
     Value,
     controller::Object,
@@ -23,7 +27,7 @@ pub struct Metric<'a> {
     /// The value of that field. The types of sources have different fields, and one that a type lacks reads as absent.
     source: &'a Value,
     target: MetricTarget<'a>,
-    measured: &'a Value,
+    measured: Measured<'a>,
     /// The start of the time that the values cover.
     since_ms: u64,
     /// The ratios to the target that change nothing.
@@ -54,7 +58,7 @@ impl Load {
 
 impl<'a> Metric<'a> {
     /// `at` is the position of `spec` in `spec.metrics`.
-    pub fn new(spec: MetricSpec<'a>, sample: &'a Value, at: usize, tolerance: RangeInclusive<f64>) -> Self {
+    pub fn new(spec: MetricSpec<'a>, sample: Sample<'a>, at: usize, tolerance: RangeInclusive<f64>) -> Self {
         let kind = spec.type_();
         let (field, target) = match kind {
             "Resource" => (MetricSpec::RESOURCE.name, spec.resource().target()),
@@ -68,18 +72,15 @@ impl<'a> Metric<'a> {
             field,
             source: &spec.json()[field],
             target,
-            measured: &sample["metrics"][at],
-            since_ms: millis(&sample["sinceMs"]),
+            measured: sample.metrics().get(at).unwrap_or(Measured::new(&Value::Null)),
+            since_ms: millis(sample.since_ms()),
             tolerance,
         }
     }
 
     /// Returns the proposal for a target with these pods, or why the metric is unknown.
     pub fn propose(&self, target: &Target<'_>, pods: &[Object]) -> Result<Proposal, String> {
-        let has_source = self.measured["pods"]
-            .as_object()
-            .is_some_and(|values| !values.is_empty())
-            || self.problem().is_some();
+        let has_source = !self.measured.pods().is_empty() || self.problem().is_some();
         match self.kind {
             "Object" | "External" if has_source || target.replicas > 0 => self.propose_by_sum(target, pods),
             // The target is scaled to zero, so no pod can report the metric.
@@ -161,7 +162,7 @@ impl<'a> Metric<'a> {
             if self.is_utilization() {
                 load.requested = pods::request(pod, self.resource(), container)?;
             }
-            match self.measured["pods"][pod.uid()].as_f64() {
+            match self.measured.pods().get(pod.uid()).and_then(Value::as_f64) {
                 _ if pod.phase() == "Pending" => starting.add(load),
                 None => missing.add(load),
                 Some(_) if self.resource() == "cpu" && pods::is_starting(pod, self.since_ms) => starting.add(load),
@@ -172,9 +173,10 @@ impl<'a> Metric<'a> {
     }
 
     fn propose_by_sum(&self, target: &Target<'_>, pods: &[Object]) -> Result<Proposal, String> {
-        let Some(values) = self.measured["pods"].as_object().filter(|values| !values.is_empty()) else {
+        let values = self.measured.pods();
+        if values.is_empty() {
             return Err(self.problem().unwrap_or("no pod reports it").to_owned());
-        };
+        }
         let sum: f64 = values.values().filter_map(Value::as_f64).sum();
         let goal = self.goal();
 
@@ -254,7 +256,7 @@ impl<'a> Metric<'a> {
     }
 
     fn problem(&self) -> Option<&str> {
-        self.measured["problem"].as_str()
+        self.measured.problem()
     }
 }
 

@@ -1,5 +1,5 @@
 //! The object that an autoscaler scales, and its pods.
-use crate::{AUTOSCALERS, text};
+use crate::{AUTOSCALERS, formats::Scale};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
@@ -78,16 +78,17 @@ impl<'a> Target<'a> {
             namespace,
             &format!("{}/scale", autoscaler.name()),
         ));
-        let mut scale = described
+        let mut json = described
             .ok_or("the servers cannot scale custom objects: upgrade them")?
             .json["scale"]
             .take();
-        if let Some(problem) = scale["problem"].as_str() {
+        let scale = Scale::new(&json);
+        if let Some(problem) = scale.problem() {
             return Err(problem.to_owned());
         }
 
-        let resource = text(&scale["resource"]);
-        let replicas_path = text(&scale["replicasPath"]).to_owned();
+        let resource = scale.resource();
+        let replicas_path = scale.replicas_path().to_owned();
         let object = snapshot.get(&Key::new(resource, namespace, name));
         let object = object.ok_or_else(|| format!("{resource} \"{name}\" cannot be read"))?;
         let replicas = object
@@ -98,7 +99,7 @@ impl<'a> Target<'a> {
             object,
             replicas: replicas.unwrap_or(0),
             replicas_path,
-            selector: scale["selector"].take(),
+            selector: json["selector"].take(),
             snapshot,
         })
     }

@@ -36,7 +36,7 @@ impl FakeReview {
 /// The functions that a server provides to a component.
 pub(crate) mod host {
     use super::{INSTALLED, REVISION, Value};
-    use crate::metadata_of;
+    use crate::{metadata_of, views::AnyObject};
     use world_admission_02::sampan::admission::cluster::{Kind, Query, ReadError};
 
     /// Returns Kubernetes' AdmissionRequest in JSON.
@@ -61,8 +61,8 @@ pub(crate) mod host {
     /// Returns the kinds that the plugin may read.
     pub fn kinds() -> Vec<Kind> {
         let of = |object: &Value| Kind {
-            api_version: text(&object["apiVersion"]).to_owned(),
-            kind: text(&object["kind"]).to_owned(),
+            api_version: AnyObject::new(object).api_version().to_owned(),
+            kind: AnyObject::new(object).kind().to_owned(),
         };
         let mut kinds = INSTALLED.with_borrow(|fake| Vec::from_iter(fake.objects.iter().map(of)));
         kinds.sort_by_key(|one| (one.api_version.clone(), one.kind.clone()));
@@ -106,11 +106,13 @@ pub(crate) mod host {
     }
 
     fn select(kind: &Kind, is_wanted: impl Fn(&Value) -> bool) -> Vec<String> {
-        let has_kind =
-            |one: &Value| one["apiVersion"] == kind.api_version && (kind.kind == "*" || one["kind"] == kind.kind);
+        let has_kind = |one: &Value| {
+            let one = AnyObject::new(one);
+            one.api_version() == kind.api_version && (kind.kind == "*" || one.kind() == kind.kind)
+        };
         INSTALLED.with_borrow(|fake| {
             let mut found = Vec::from_iter(fake.objects.iter().filter(|one| has_kind(one) && is_wanted(one)));
-            found.sort_by_key(|object| (text(&object["kind"]), place(object)));
+            found.sort_by_key(|object| (AnyObject::new(object).kind(), place(object)));
             found.into_iter().map(Value::to_string).collect()
         })
     }

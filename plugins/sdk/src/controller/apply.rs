@@ -84,7 +84,7 @@ mod approximation {
         metadata_of,
     };
     use base64::prelude::{BASE64_STANDARD, Engine};
-    use object_views::{ObjectMeta, OwnerReference, Secret};
+    use object_views::{AnyObject, ObjectMeta, OwnerReference, Secret};
     use serde_json::{Map, Value, json};
 
     /// Built-in kinds without namespaces that operators create.
@@ -100,12 +100,12 @@ mod approximation {
         let key = key_of(manifest)?;
         let mut manifest = manifest.clone();
         encode_string_data(&mut manifest);
-        manifest["metadata"][ObjectMeta::NAMESPACE] = key.namespace.as_str().into();
+        manifest[AnyObject::METADATA][ObjectMeta::NAMESPACE] = key.namespace.as_str().into();
         let managed = json!([{ "fields": field_names(&manifest) }]);
 
         let mut plan = Plan::default();
         let Some(stored) = snapshot.get(&key) else {
-            manifest["metadata"][ObjectMeta::MANAGED_FIELDS] = managed;
+            manifest[AnyObject::METADATA][ObjectMeta::MANAGED_FIELDS] = managed;
             plan.create(&key.resource, &key.namespace, manifest);
             return Ok(plan.writes.pop());
         };
@@ -121,7 +121,7 @@ mod approximation {
         }
 
         remove_dropped(&mut manifest, &stored.metadata().managed_fields()[0]["fields"]);
-        manifest["metadata"][ObjectMeta::MANAGED_FIELDS] = managed;
+        manifest[AnyObject::METADATA][ObjectMeta::MANAGED_FIELDS] = managed;
         plan.patch(&stored, manifest);
         Ok(plan.writes.pop())
     }

@@ -1,6 +1,6 @@
 //! Keys and objects as a controller reads them.
 use label_selector::Operator;
-use object_views::{Condition, LabelSelector, ObjectMeta, OwnerReference, PodStatus};
+use object_views::{AnyObject, Condition, LabelSelector, ObjectMeta, OwnerReference, PodStatus};
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
@@ -123,11 +123,11 @@ impl Object {
     }
 
     pub fn spec(&self) -> &Value {
-        &self.json["spec"]
+        &self.json[AnyObject::SPEC]
     }
 
     pub fn status(&self) -> &Value {
-        &self.json["status"]
+        &self.json[AnyObject::STATUS]
     }
 
     /// Returns an owner reference to this object, with `controller: true`.
@@ -141,7 +141,7 @@ impl Object {
     /// Returns a manifest with this object as its controlling owner, so that it is deleted with this object. It gets this
     /// object's name and namespace unless it has its own.
     pub fn owning(&self, mut manifest: Value) -> Value {
-        let metadata = &mut manifest["metadata"];
+        let metadata = &mut manifest[AnyObject::METADATA];
         for (field, own) in [
             (ObjectMeta::NAME, &self.key.name),
             (ObjectMeta::NAMESPACE, &self.key.namespace),

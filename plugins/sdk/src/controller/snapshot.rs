@@ -1,7 +1,7 @@
 //! The state at one revision: the kernel's snapshot, or one in memory for tests.
 use super::{Key, LabelRequirement, Object, Operation, Plan, label_selector, plan::merge, read};
 use crate::metadata_of;
-use object_views::{ObjectMeta, OwnerReference, PodSpec};
+use object_views::{AnyObject, ObjectMeta, OwnerReference, PodSpec};
 use serde_json::{Value, json};
 
 /// A filter for objects. An object must match every field that is set.
@@ -196,7 +196,7 @@ impl FakeSnapshot {
     /// Creates a snapshot from a JSON list of objects.
     pub fn from_json(objects: &Value) -> Self {
         let read = |json: &Value| {
-            let kind = json["kind"].as_str().unwrap_or_default();
+            let kind = AnyObject::new(json).kind();
             let resource = RESOURCES
                 .iter()
                 .find(|(known, _)| *known == kind)
@@ -222,7 +222,7 @@ impl FakeSnapshot {
                         merge(&mut object.json, patch);
                         object.revision += 1;
                         if patch.get("spec").is_some() {
-                            object.json["metadata"][ObjectMeta::GENERATION] = json!(object.generation() + 1);
+                            object.json[AnyObject::METADATA][ObjectMeta::GENERATION] = json!(object.generation() + 1);
                         }
                         let gone = object.is_deleting() && object.finalizers().is_empty();
                         if gone && object.key.resource != "pods" {
@@ -233,7 +233,8 @@ impl FakeSnapshot {
                 Operation::Delete => self.objects.retain_mut(|object| {
                     let deleted = object.key == write.key;
                     if deleted && !object.finalizers().is_empty() {
-                        object.json["metadata"][ObjectMeta::DELETION_TIMESTAMP] = json!("2026-03-01T12:00:00Z");
+                        object.json[AnyObject::METADATA][ObjectMeta::DELETION_TIMESTAMP] =
+                            json!("2026-03-01T12:00:00Z");
                         return true;
                     }
                     !deleted
@@ -252,7 +253,7 @@ impl FakeSnapshot {
 
         let metadata = json!({"name": key.name, "namespace": key.namespace, "uid": format!("given-{}", self.given),
             "generation": 1, "creationTimestamp": "2026-03-01T12:00:00Z"});
-        merge(&mut json["metadata"], &metadata);
+        merge(&mut json[AnyObject::METADATA], &metadata);
         self.objects.push(Object::new(key, 1, json));
     }
 }

@@ -1,8 +1,12 @@
 //! Changes of objects, with the calls that the kernel makes for the controller's watches.
 use super::*;
-use crate::{Autoscaler, target::DEPLOYMENTS, text};
+use crate::{Autoscaler, target::DEPLOYMENTS};
 use sampan_sdk::controller::{Controller, FakeSnapshot, Watch};
 use std::cell::Cell;
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
 
 const NOW_MS: u64 = 15_000_000_000;
 
