@@ -1,9 +1,9 @@
 //! The Secrets and ConfigMaps that objects name for the nodes' proxies. Servers and nodes both limit reads by them.
 use crate::{
     Key, Object,
-    json::FieldValue,
     views::{IngressSpec, IngressTLS},
 };
+use pod_model::gateway_api::{BackendTlsPolicySpec, GatewaySpec, ObjectReference, PortTls};
 use serde_json::Value;
 
 pub const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
@@ -44,23 +44,27 @@ pub fn of(key: &Key, object: &Object) -> Vec<(Key, Content)> {
 }
 
 fn of_gateway_api(namespace: &str, spec: &Value) -> Vec<(Key, Content)> {
-    let listeners = spec["listeners"].items().iter();
-    let certificates = listeners.flat_map(|listener| listener["tls"]["certificateRefs"].items());
-    let certificates = certificates.chain([&spec["tls"]["backend"]["clientCertificateRef"]]);
+    let gateway = GatewaySpec::new(spec);
+    let certificates = gateway
+        .listeners()
+        .iter()
+        .flat_map(|listener| listener.tls().certificate_refs());
+    let certificates = certificates.chain([gateway.tls().backend().client_certificate_ref()]);
 
-    let frontend = &spec["tls"]["frontend"];
-    let of_ports = frontend["perPort"].items().iter().map(|port| &port["tls"]);
-    let validating = of_ports.chain([&frontend["default"], spec]);
-    let authorities = validating.flat_map(|tls| tls["validation"]["caCertificateRefs"].items());
+    let frontend = gateway.tls().frontend();
+    let of_clients = frontend.per_port().iter().map(PortTls::tls).chain([frontend.default()]);
+    let of_backends = BackendTlsPolicySpec::new(spec).validation();
+    let validations = of_clients.map(|tls| tls.validation()).chain([of_backends]);
+    let authorities = validations.flat_map(|validation| validation.ca_certificate_refs());
 
-    let resolve = |named: &Value, content| {
-        let resource = match (named["group"].text(), named["kind"].text()) {
+    let resolve = |named: ObjectReference<'_>, content| {
+        let resource = match (named.group(), named.kind()) {
             ("", "" | "Secret") => "secrets",
             ("", "ConfigMap") => "configmaps",
             _ => return None,
         };
-        let namespace = named["namespace"].as_str().unwrap_or(namespace);
-        Some((Key::new(resource, namespace, named["name"].as_str()?), content))
+        let namespace = named.namespace().unwrap_or(namespace);
+        Some((Key::new(resource, namespace, named.name()?), content))
     };
     let authorities = authorities.filter_map(|named| resolve(named, Content::Authority));
     certificates

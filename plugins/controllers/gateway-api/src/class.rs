@@ -1,6 +1,8 @@
 //! Creates the GatewayClass `sampan`, and accepts the classes that name this controller.
 use crate::{conditions::Conditions, objects::Objects, triggers};
-use gateway_model::{CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, HTTP_ROUTES, parents};
+use gateway_model::{
+    CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, HTTP_ROUTES, parents, views::GatewayClassSpec,
+};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query},
     serde_json::json,
@@ -63,12 +65,13 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     let Some(class) = objects.get(key) else {
         return plan.requeue_after(&Key::new(DEFINITIONS, "", CLASSES), 0);
     };
-    if class.spec()["controllerName"] != CONTROLLER {
+    let spec = GatewayClassSpec::new(class.spec());
+    if spec.controller_name() != CONTROLLER {
         return;
     }
 
     let mut conditions = Conditions::new(&class, class.status(), objects);
-    conditions.unless("Accepted", parents::parameters_refusal(class.spec()).as_ref());
+    conditions.unless("Accepted", parents::parameters_refusal(spec.parameters_ref()).as_ref());
     let mut status = json!({"conditions": conditions.all});
     // Older releases lack the field, or have a list of certain strings.
     if has_schema(

@@ -1,5 +1,5 @@
 //! Builds conditions, and keeps those that other controllers have written.
-use crate::objects::Objects;
+use crate::{objects::Objects, status::StatusEntry};
 use gateway_model::{CONTROLLER, Problem, items};
 use sampan_sdk::{
     Value,
@@ -59,16 +59,16 @@ impl<'a> Conditions<'a> {
 }
 
 /// Returns this controller's entries of a route's `parents` or a policy's `ancestors`.
-pub fn own_entries<'a>(object: &'a Object, list: &str) -> impl Iterator<Item = &'a Value> {
-    items(&object.status()[list])
-        .iter()
-        .filter(|entry| entry["controllerName"] == CONTROLLER)
+pub fn own_entries<'a>(object: &'a Object, list: &str) -> impl Iterator<Item = StatusEntry<'a>> {
+    let entries = items(&object.status()[list]).iter().map(StatusEntry::new);
+    entries.filter(|entry| entry.controller_name() == CONTROLLER)
 }
 
 /// Replaces these entries, as far as the list has room. Their order is no change: another controller may prefer another.
 pub fn replace_entries(plan: &mut Plan, object: &Object, list: &str, mut own: Vec<Value>, limit: usize) {
     let all = items(&object.status()[list]).iter();
-    let (before, mut all): (Vec<_>, Vec<_>) = all.partition(|entry| entry["controllerName"] == CONTROLLER);
+    let (before, mut all): (Vec<_>, Vec<_>) =
+        all.partition(|entry| StatusEntry::new(entry).controller_name() == CONTROLLER);
     own.truncate(limit.saturating_sub(all.len()));
     if before.len() != own.len() || own.iter().any(|entry| !before.contains(&entry)) {
         all.extend(&own);

@@ -3,10 +3,12 @@ use crate::{
     conditions::{CHECKED, Conditions},
     expiry,
     objects::{Objects, port_of},
-    service, triggers, warnings,
+    service,
+    status::{ListenerStatus, ParentStatus},
+    triggers, warnings,
 };
 use gateway_model::{
-    Cluster, GATEWAYS, GROUP, Problem, hostnames, items,
+    Cluster, GATEWAYS, GROUP, Problem, hostnames,
     listeners::{self, Listener},
     parents::Parent,
     tls,
@@ -69,7 +71,7 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     for (parent, own) in &merged {
         warnings::warn_later(plan, &parent.object, objects);
         let mut status = shared.status(parent, own);
-        if let Some(changes_at) = expiry::check(&parent.object, &mut status, objects) {
+        if let Some(changes_at) = expiry::check(&parent.object, own, &mut status, objects) {
             plan.requeue_after(key, changes_at - objects.now_ms);
         }
         if parent.object.key == *key {
@@ -113,11 +115,13 @@ fn release(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         return triggers::routes(plan, key, objects);
     };
     warnings::warn_later(plan, &object, objects);
+
     if let Some(service) =
         service::get(&object, objects).filter(|one| one.controller() == Some(object.uid()) && !one.is_deleting())
     {
         plan.delete(&service);
     }
+
     if object
         .condition("Accepted")
         .is_some_and(|accepted| Condition::new(accepted).message().ends_with(CHECKED))
@@ -135,6 +139,7 @@ fn release(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
             json!({"conditions": conditions.all, "listeners": null, "addresses": null, "attachedListenerSets": null});
         plan.patch_status(&object, status);
     }
+
     if !plan.writes.is_empty() {
         triggers::routes(plan, key, objects);
     }
@@ -203,8 +208,9 @@ impl Shared<'_> {
     }
 
     fn listener_status(&self, object: &Object, listener: &Listener) -> Value {
-        let mut known = items(&object.status()["listeners"]).iter();
-        let before = known.find(|one| one["name"] == listener.name).unwrap_or(&Value::Null);
+        let mut known = ParentStatus::new(object.status()).listeners().iter();
+        let before = known.find(|one| one.name() == Some(&listener.name));
+        let before = before.unwrap_or(ListenerStatus::new(&Value::Null));
 
         let (number, is_udp) = listener.port;
         let port = self
@@ -232,7 +238,7 @@ impl Shared<'_> {
         });
 
         let conflict = listener.conflict.as_ref();
-        let mut conditions = Conditions::new(object, before, self.objects);
+        let mut conditions = Conditions::new(object, before.json(), self.objects);
         conditions.unless("Accepted", conflict.or(listener.refusal.as_ref()));
         conditions.unless("Programmed", conflict.or(unprogrammed.as_ref()));
         conditions.unless("ResolvedRefs", listener.unresolved.as_ref());
@@ -246,6 +252,6 @@ impl Shared<'_> {
                 .map(|kind| json!({"group": GROUP, "kind": kind})),
         );
         json!({"name": listener.name, "supportedKinds": kinds, "conditions": conditions.all,
-            "attachedRoutes": before["attachedRoutes"].as_u64().unwrap_or_default()})
+            "attachedRoutes": before.attached_routes()})
     }
 }

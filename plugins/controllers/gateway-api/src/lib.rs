@@ -10,6 +10,7 @@ mod objects;
 mod policy;
 mod route;
 mod service;
+mod status;
 #[cfg(test)]
 mod tests;
 mod triggers;

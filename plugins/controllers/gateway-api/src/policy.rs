@@ -2,7 +2,9 @@
 use crate::{
     conditions::{Conditions, own_entries, replace_entries},
     objects::Objects,
-    route, triggers,
+    route,
+    status::StatusEntry,
+    triggers,
 };
 use gateway_model::{
     CONTROLLER, Cluster, GROUP, GRPC_ROUTES, HTTP_ROUTES, Problem, TCP_ROUTES, TLS_POLICIES, UDP_ROUTES, backends,
@@ -28,8 +30,8 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         let entries = gateways(policy, objects).into_iter().map(|gateway| {
             let reference =
                 json!({"group": GROUP, "kind": "Gateway", "namespace": gateway.namespace, "name": gateway.name});
-            let before = own_entries(policy, "ancestors").find(|entry| entry["ancestorRef"] == reference);
-            let mut conditions = Conditions::new(policy, before.unwrap_or(&Value::Null), objects);
+            let before = own_entries(policy, "ancestors").find(|entry| *entry.ancestor_ref() == reference);
+            let mut conditions = Conditions::new(policy, before.map_or(&Value::Null, StatusEntry::json), objects);
             conditions.unless("Accepted", refusal.as_ref());
             conditions.unless("ResolvedRefs", resolved.unresolved.as_ref());
             json!({"ancestorRef": reference, "controllerName": CONTROLLER, "conditions": conditions.all})

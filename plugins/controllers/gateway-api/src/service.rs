@@ -3,7 +3,8 @@ use crate::objects::{Objects, port_of};
 use gateway_model::{
     Cluster, Problem,
     listeners::{Port, port_name},
-    parents, text,
+    parents,
+    views::GatewaySpec,
 };
 use network_annotations::service::{OWN_ADDRESSES, PENDING, PROXY, PROXY_GATEWAY};
 use sampan_sdk::{
@@ -132,19 +133,17 @@ pub fn write(plan: &mut Plan, gateway: &Object, ports: &BTreeSet<Port>, objects:
 
 /// Returns the metadata of the Service, as a merge patch.
 fn metadata(gateway: &Object, service: Option<&Object>) -> Value {
-    let given = |field: &str| {
-        gateway.spec()["infrastructure"][field]
-            .as_object()
-            .cloned()
-            .unwrap_or_default()
-    };
-    let mut metadata = json!({"ownerReferences": [gateway.controller_owner_ref()], "labels": given("labels"),
-        "annotations": given("annotations")});
+    let spec = GatewaySpec::new(gateway.spec());
+    let given = |map: &Value| map.as_object().cloned().unwrap_or_default();
+    let labels = given(spec.infrastructure().labels().json());
+    let annotations = given(spec.infrastructure().annotations().json());
+    let mut metadata = json!({"ownerReferences": [gateway.controller_owner_ref()], "labels": labels,
+        "annotations": annotations});
     for (label, value) in [
         ("gateway.networking.k8s.io/gateway-name", gateway.name()),
         (
             "gateway.networking.k8s.io/gateway-class-name",
-            text(&gateway.spec()["gatewayClassName"]),
+            spec.gateway_class_name(),
         ),
     ] {
         if value.len() <= MAX_LABEL_BYTES {

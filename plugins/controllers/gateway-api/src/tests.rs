@@ -338,6 +338,7 @@ fn rules_that_cannot_be_served_are_reported() {
             "!Accepted:UnsupportedValue",
         ),
         (json!([large]), "!Accepted:UnsupportedValue"),
+        (json!([{"filters": filter}]), "!Accepted:UnsupportedValue"),
         (
             json!([{}, {"filters": [{"type": "ExternalAuth"}]}]),
             "PartiallyInvalid:UnsupportedValue",
@@ -403,6 +404,36 @@ fn the_earlier_parent_wins_a_conflict_of_listeners() {
         cluster.problems("ListenerSet a/2", ""),
         "!Accepted:Pending !Programmed:Pending"
     );
+}
+
+#[test]
+fn an_unreadable_selector_admits_no_namespace() {
+    for (labels, expected) in [(json!({}), ""), (json!("team=a"), "!Accepted:NotAllowedByListeners")] {
+        let mut listener = http("x");
+        listener["allowedRoutes"] = json!({"namespaces": {"from": "Selector", "selector": {"matchLabels": labels}}});
+        let mut cluster = Cluster::with(json!({"listeners": [listener]}));
+        cluster.spec("HTTPRoute a/r", route());
+        assert_eq!(cluster.problems("HTTPRoute a/r", "/parents/0"), expected);
+    }
+}
+
+#[test]
+fn the_end_of_a_certificate_is_told_only_to_a_listener_that_may_use_it() {
+    for (mode, namespace, is_told) in [
+        ("Terminate", "a", true),
+        ("Terminate", "b", false),
+        ("Passthrough", "b", false),
+    ] {
+        let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
+        let expired = json!({"beginsMs": 0, "endsMs": 0, "ends": "then"});
+        cluster.patch(&format!("Secret {namespace}/x/certificate"), expired);
+
+        let tls = json!({"mode": mode, "certificateRefs": [{"namespace": namespace, "name": "x"}]});
+        let listener = json!({"name": "x", "port": 443, "protocol": "TLS", "tls": tls});
+        cluster.spec(EDGE, json!({"listeners": [listener]}));
+        let problems = cluster.problems(EDGE, "");
+        assert_eq!(problems.contains("CertificateExpired"), is_told, "{mode}: {problems}");
+    }
 }
 
 #[test]

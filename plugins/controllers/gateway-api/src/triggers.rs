@@ -121,5 +121,6 @@ pub fn referrers(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         }
         _ => Vec::new(),
     };
+
     requeue(plan, queries, objects);
 }

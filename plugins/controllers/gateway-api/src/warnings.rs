@@ -2,9 +2,9 @@
 //! effect, and wide source ranges.
 use crate::objects::Objects;
 use gateway_model::{
-    CLASSES, Cluster, GATEWAYS, GRANTS, GROUP, LISTENER_SETS, ObjectRef, annotations, backends, items,
+    CLASSES, Cluster, GATEWAYS, GRANTS, GROUP, LISTENER_SETS, ObjectRef, annotations, backends,
     parents::{self, Parent},
-    text,
+    views::{GatewaySpec, ListenerSetSpec, RouteSpec},
 };
 use network_annotations::{backends::refusal_of_name, service};
 use sampan_sdk::{
@@ -22,7 +22,7 @@ const DELAY_MS: u64 = 5000;
 type Warning = (&'static str, String);
 
 fn missing_class(gateway: &Object, objects: &Objects<'_>) -> Option<Warning> {
-    let name = text(&gateway.spec()["gatewayClassName"]);
+    let name = GatewaySpec::new(gateway.spec()).gateway_class_name();
     let message = format!("GatewayClass \"{name}\" not found: Sampan's is \"sampan\"");
     objects
         .get(&Key::new(CLASSES, "", name))
@@ -100,8 +100,8 @@ fn find(object: &Object, objects: &Objects<'_>) -> impl Iterator<Item = Warning>
     let missing = match object.key.resource.as_str() {
         GATEWAYS if Parent::get(&object.key, objects).is_some() => None,
         GATEWAYS => missing_class(object, objects),
-        LISTENER_SETS => of_parent(&object.spec()["parentRef"]),
-        _ => items(&object.spec()["parentRefs"]).iter().find_map(of_parent),
+        LISTENER_SETS => of_parent(ListenerSetSpec::new(object.spec()).parent_ref()),
+        _ => RouteSpec::new(object.spec()).parent_refs().iter().find_map(of_parent),
     };
     missing
         .into_iter()

@@ -1,5 +1,5 @@
 //! Finds annotations that are meant to restrict access and would not: those in the wrong place, and invalid ranges.
-use crate::{Problem, text};
+use crate::{Problem, text, views::GatewaySpec};
 use network_annotations::{
     Meaning,
     ingress::{self, FILTER},
@@ -33,7 +33,7 @@ pub fn restriction_of_backend<'a>(mut annotations: impl Iterator<Item = (&'a str
 
 /// Returns the annotations that a Gateway gives its Service.
 pub fn for_service(object: &Object) -> &Value {
-    &object.spec()["infrastructure"]["annotations"]
+    GatewaySpec::new(object.spec()).infrastructure().annotations().json()
 }
 
 /// Checks the annotations of a Gateway, a ListenerSet or a route.

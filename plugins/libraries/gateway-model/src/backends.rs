@@ -1,9 +1,9 @@
 //! Resolves the Services that routes refer to, and names their pools.
 use crate::{
-    Cluster, GRPC_ROUTES, HTTP_ROUTES, ObjectRef, Problem, TLS_ROUTES, UDP_ROUTES, full_name, items, references, tls,
+    Cluster, GRPC_ROUTES, HTTP_ROUTES, ObjectRef, Problem, TLS_ROUTES, UDP_ROUTES, full_name, references, tls,
+    views::{GatewaySpec, RouteSpec},
 };
 use sampan_sdk::{
-    Value,
     controller::{Key, Object},
     ingress_02::BackendTls,
 };
@@ -51,10 +51,13 @@ pub struct Port {
 
 /// Returns the references of a route to backends and mirrors. The rule of an unreadable one is refused.
 pub fn references(route: &Object) -> impl Iterator<Item = ObjectRef<'_>> {
-    let all = items(&route.spec()["rules"]).iter().flat_map(|rule| {
-        let filters = items(&rule["filters"]).iter();
-        let mirrors = filters.filter_map(|filter| filter["requestMirror"].get("backendRef"));
-        items(&rule["backendRefs"]).iter().chain(mirrors)
+    let all = RouteSpec::new(route.spec()).rules().iter().flat_map(|rule| {
+        let mirrors = rule
+            .filters()
+            .iter()
+            .map(|filter| filter.request_mirror().backend_ref().json());
+        let backends = rule.backend_refs().as_slice().iter();
+        backends.chain(mirrors.filter(|mirror| !mirror.is_null()))
     });
     all.filter_map(|one| ObjectRef::read(one).ok())
 }
@@ -86,7 +89,8 @@ impl Backend {
         let port = reference.port.unwrap_or_default();
         let is_udp = traffic == Traffic::Udp;
         let Some(facts) = cluster.service_port(&service, port, is_udp) else {
-            let (Key { namespace, name, .. }, protocol) = (service, if is_udp { "UDP" } else { "TCP" });
+            let Key { namespace, name, .. } = service;
+            let protocol = if is_udp { "UDP" } else { "TCP" };
             let message = format!("Service {namespace}/{name} does not exist, or has no port {port}/{protocol}");
             return Err(Problem::new("BackendNotFound", &message));
         };
@@ -126,9 +130,10 @@ impl Backend {
     pub fn pool(&self, gateway: &Object) -> String {
         let Backend { service, port, traffic } = self;
         let name = format!("{}/{}:{port}/{traffic:?}", service.namespace, service.name).to_ascii_lowercase();
-        match gateway.spec()["tls"]["backend"] {
-            Value::Null => name,
-            _ => format!("{name}/{}", full_name(gateway)),
+        if GatewaySpec::new(gateway.spec()).tls().backend().is_set() {
+            format!("{name}/{}", full_name(gateway))
+        } else {
+            name
         }
     }
 

@@ -1,9 +1,10 @@
 //! Converts the filters, timeouts and retries of a rule.
-use crate::{NamedValue, ObjectRef, Problem, check_fields, items, read};
+use crate::{NamedValue, ObjectRef, Problem, check_fields, read, views::RouteFilter};
 use network_annotations::ingress::is_rewrite;
 use sampan_sdk::{
     Value,
     ingress_02::{Cors, Header, HeaderChange, PathRewrite, Redirect, Retry, Timeouts},
+    views::List,
 };
 use serde::Deserialize;
 
@@ -107,10 +108,15 @@ pub struct Filters<'a> {
 }
 
 impl<'a> Filters<'a> {
-    pub fn new(list: &'a Value, is_of_rule: bool) -> Result<Self, Problem> {
+    pub fn new(list: List<'a, RouteFilter<'a>>, is_of_rule: bool) -> Result<Self, Problem> {
+        // They would read as none, and one of them may be a login.
+        if !list.json().is_array() && !list.json().is_null() {
+            return Err(Problem::unsupported("a value of filters that is no list"));
+        }
+
         let mut all = Filters::default();
-        for filter in items(list) {
-            let filter: Filter<'_> = read(filter)?;
+        for filter in list {
+            let filter: Filter<'_> = read(filter.json())?;
             match filter.kind {
                 "RequestHeaderModifier" => all
                     .request_headers

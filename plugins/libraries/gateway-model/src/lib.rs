@@ -17,12 +17,13 @@ pub mod routes;
 pub mod tls;
 
 pub use references::ObjectRef;
-pub use sampan_sdk::items;
+pub use sampan_sdk::{items, pod_model::gateway_api as views};
 
 use sampan_sdk::{
     Value,
     controller::{Key, Object},
     serde_json,
+    views::AnyObject,
 };
 use serde::Deserialize;
 use std::rc::Rc;
@@ -114,7 +115,7 @@ fn read<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, Problem> {
 }
 
 fn kind(object: &Object) -> &str {
-    text(&object.json["kind"])
+    AnyObject::new(&object.json).kind()
 }
 
 /// Returns the name of an object in tables, metrics and messages: `HTTPRoute/shop/web`.

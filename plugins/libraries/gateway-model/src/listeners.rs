@@ -1,8 +1,9 @@
 //! Merges the listeners of a Gateway and its ListenerSets, and finds their conflicts.
 use crate::{
-    Cluster, Problem, check_fields, hostnames, items,
+    Cluster, Problem, check_fields, hostnames,
     parents::{ListenerSpec, Parent, route_kinds},
-    precedence, read, text, tls,
+    precedence, read, tls,
+    views::{self, GatewaySpec, ListenerTls},
 };
 use sampan_sdk::{
     Value,
@@ -48,18 +49,20 @@ fn binding(spec: &ListenerSpec<'_>, json: &Value) -> Result<(ListenerProtocol, H
 }
 
 impl Listener {
-    fn new(parent: &Parent, json: &Value, cluster: &dyn Cluster) -> Self {
-        let spec: ListenerSpec<'_> = match read(json) {
+    fn new(parent: &Parent, view: views::Listener<'_>, cluster: &dyn Cluster) -> Self {
+        let spec: ListenerSpec<'_> = match read(view.json()) {
             Ok(spec) => spec,
             Err(problem) => {
                 return Listener {
-                    name: text(&json["name"]).to_owned(),
+                    name: view.name().unwrap_or_default().to_owned(),
                     refusal: Some(problem),
                     ..Listener::default()
                 };
             }
         };
-        let ((route_kinds, unresolved), binding) = (route_kinds(&spec), binding(&spec, json));
+
+        let (route_kinds, unresolved) = route_kinds(&spec);
+        let binding = binding(&spec, view.json());
         let mut listener = Listener {
             name: spec.name.to_owned(),
             group: parent.group(spec.name),
@@ -72,21 +75,23 @@ impl Listener {
             ..Listener::default()
         };
         if matches!(listener.binding, Some((ListenerProtocol::Tls, _))) {
-            listener.resolve_tls(parent, &json["tls"], spec.protocol == "HTTPS", cluster);
+            listener.resolve_tls(parent, view.tls(), spec.protocol == "HTTPS", cluster);
         }
         listener
     }
 
-    fn resolve_tls(&mut self, parent: &Parent, own: &Value, is_https: bool, cluster: &dyn Cluster) {
-        let unknown = check_fields(own, "mode certificateRefs options").and(check_fields(&own["options"], ""));
+    fn resolve_tls(&mut self, parent: &Parent, own: ListenerTls<'_>, is_https: bool, cluster: &dyn Cluster) {
+        let unknown = check_fields(own.json(), "mode certificateRefs options").and(check_fields(own.options(), ""));
         self.refusal = unknown.err();
-        if !is_https && own["mode"] == "Passthrough" && self.refusal.is_none() {
+        if !is_https && own.mode() == "Passthrough" && self.refusal.is_none() {
             self.tls = Some(TlsMode::Passthrough);
             return;
         }
-        let (mut certificates, problem) = tls::certificates(&parent.object, &own["certificateRefs"], cluster);
+
+        let (mut certificates, problem) = tls::certificates(&parent.object, own.certificate_refs().json(), cluster);
         self.unusable = problem.clone().filter(|_| certificates.is_empty());
         self.unresolved = problem.or(self.unresolved.take());
+
         let validation = is_https.then(|| tls::client_validation(&parent.gateway, self.port.0, cluster));
         let clients = validation.flatten().map(|(authorities, mode)| {
             self.refusal = authorities.refusal().or(self.refusal.take());
@@ -97,6 +102,7 @@ impl Listener {
                 mode,
             }
         });
+
         if self.problem().is_some() {
             certificates.clear();
         }
@@ -152,7 +158,8 @@ pub fn merge(gateway: Parent, cluster: &dyn Cluster) -> Vec<(Parent, Vec<Listene
     };
 
     for parent in [gateway].into_iter().chain(by_age.into_values()) {
-        let specs = items(&parent.object.spec()["listeners"])
+        let specs = GatewaySpec::new(parent.object.spec())
+            .listeners()
             .iter()
             .filter(|_| parent.refusal.is_none());
         let mut own = Vec::from_iter(specs.map(|spec| Listener::new(&parent, spec, cluster)));

@@ -1,7 +1,8 @@
 //! Decides which Gateways and ListenerSets Sampan serves, and to which of their listeners a route attaches.
 use crate::{
     CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, LISTENER_SETS, NamedValue, ObjectRef, Problem, annotations,
-    check_fields, full_name, hostnames, items, kind, read, text,
+    check_fields, full_name, hostnames, kind, read, text,
+    views::{Allowed, GatewayClassSpec, GatewaySpec, Listener, ListenerSetSpec, RouteSpec},
 };
 use sampan_sdk::{
     Value,
@@ -58,14 +59,15 @@ pub fn key(from: &Object, reference: &Value) -> Option<Key> {
 }
 
 pub fn of_route(route: &Object) -> impl Iterator<Item = Key> {
-    items(&route.spec()["parentRefs"])
+    RouteSpec::new(route.spec())
+        .parent_refs()
         .iter()
         .filter_map(|one| key(route, one))
 }
 
 /// Returns the key of a ListenerSet's Gateway.
 pub fn gateway_of(set: &Object) -> Option<Key> {
-    key(set, &set.spec()["parentRef"])
+    key(set, ListenerSetSpec::new(set.spec()).parent_ref())
 }
 
 /// Returns the key of the Service that has a Gateway's addresses. Services have stricter names than Gateways.
@@ -78,9 +80,9 @@ pub fn service_of(gateway: &Key) -> Key {
 }
 
 /// Refuses the `parametersRef` of a GatewayClass' spec, or of a Gateway's infrastructure.
-pub fn parameters_refusal(spec: &Value) -> Option<Problem> {
+pub fn parameters_refusal(reference: &Value) -> Option<Problem> {
     let message = "Sampan has no parameters: remove parametersRef from the Gateway and its class";
-    (!spec["parametersRef"].is_null()).then(|| Problem::new("InvalidParameters", message))
+    (!reference.is_null()).then(|| Problem::new("InvalidParameters", message))
 }
 
 /// Returns the addresses that a Gateway requests.
@@ -89,7 +91,7 @@ pub fn parameters_refusal(spec: &Value) -> Option<Problem> {
 /// If one is no IP address.
 pub fn requested_addresses(gateway: &Object) -> Result<Vec<IpAddr>, Problem> {
     let mut addresses = Vec::new();
-    for address in read::<Vec<NamedValue<'_>>>(&gateway.spec()["addresses"])? {
+    for address in read::<Vec<NamedValue<'_>>>(GatewaySpec::new(gateway.spec()).addresses())? {
         let kind = address.kind.unwrap_or("IPAddress");
         let value = address.value.unwrap_or_default();
         match (kind, value.parse()) {
@@ -111,20 +113,23 @@ impl Parent {
         if key.resource == LISTENER_SETS {
             return Some(Parent::get(&gateway_of(&object)?, cluster)?.of_set(object, cluster));
         }
-        let spec = object.spec();
-        let class_name = text(&spec["gatewayClassName"]);
-        let of_class = match cluster.get(&Key::new(CLASSES, "", class_name)) {
-            Some(class) if class.spec()["controllerName"] == CONTROLLER => parameters_refusal(class.spec()),
+
+        let spec = GatewaySpec::new(object.spec());
+        let class_name = spec.gateway_class_name();
+        let class = cluster.get(&Key::new(CLASSES, "", class_name));
+        let of_class = match class.as_ref().map(|class| GatewayClassSpec::new(class.spec())) {
+            Some(class) if class.controller_name() == CONTROLLER => parameters_refusal(class.parameters_ref()),
             // The controller is about to create it again, and the Gateway must keep its address.
             None if class_name == CLASS => None,
             _ => return None,
         };
+
         let refusal = of_class
-            .or(parameters_refusal(&spec["infrastructure"]))
+            .or(parameters_refusal(spec.infrastructure().parameters_ref()))
             .or(requested_addresses(&object).err())
             .or(annotations::check(&object).err())
             .or(check_fields(
-                spec,
+                spec.json(),
                 "gatewayClassName listeners addresses infrastructure allowedListeners tls",
             )
             .err());
@@ -139,7 +144,8 @@ impl Parent {
     /// Returns a ListenerSet of this Gateway.
     pub(crate) fn of_set(&self, object: Rc<Object>, cluster: &dyn Cluster) -> Parent {
         let gateway = self.gateway.clone();
-        let refusal = if !self.allows(&gateway.spec()["allowedListeners"], "None", &object, cluster) {
+        let allowed = GatewaySpec::new(gateway.spec()).allowed_listeners();
+        let refusal = if !self.allows(allowed, "None", &object, cluster) {
             let message = "the Gateway's allowedListeners do not select the namespace of the ListenerSet";
             Some(Problem::new("NotAllowed", message))
         } else if let Some(problem) = &self.refusal {
@@ -157,17 +163,16 @@ impl Parent {
     }
 
     /// Returns whether `allowedRoutes` or `allowedListeners` select the namespace of an object.
-    fn allows(&self, allowed: &Value, default: &str, child: &Object, cluster: &dyn Cluster) -> bool {
-        let from = &allowed["namespaces"]["from"];
-        let selector = &allowed["namespaces"]["selector"];
-        match from.as_str().unwrap_or(default) {
+    fn allows(&self, allowed: Allowed<'_>, default: &str, child: &Object, cluster: &dyn Cluster) -> bool {
+        let selector = allowed.namespaces().selector();
+        match allowed.namespaces().from().unwrap_or(default) {
             "All" => true,
             "Same" => child.key.namespace == self.object.key.namespace,
-            "Selector" if selector.is_object() => {
-                let parts = LabelSelector::new(selector);
-                let is_empty = parts.match_expressions().is_empty() && parts.match_labels().is_empty();
+            // An unreadable selector would read as the empty one, which selects all.
+            "Selector" if selector.is_set() && LabelSelector::checked(selector.json()).is_ok() => {
+                let is_empty = selector.match_expressions().is_empty() && selector.match_labels().is_empty();
                 let namespace = cluster.get(&Key::new("namespaces", "", &child.key.namespace));
-                is_empty || namespace.is_some_and(|namespace| namespace.matches(selector))
+                is_empty || namespace.is_some_and(|namespace| namespace.matches(selector.json()))
             }
             _ => false,
         }
@@ -195,11 +200,12 @@ impl Parent {
 
         let ObjectRef { section_name, port, .. } = ObjectRef::read(reference)?;
         // Each route comes here, so only the listeners that it names are read. An unreadable one is refused in its own status.
-        let named = items(&self.object.spec()["listeners"]).iter().filter(|one| {
-            section_name.is_none_or(|name| one["name"] == name) && port.is_none_or(|port| one["port"] == port)
+        let named = GatewaySpec::new(self.object.spec()).listeners().iter().filter(|one| {
+            section_name.is_none_or(|name| one.name() == Some(name))
+                && port.is_none_or(|port| one.port() == Some(port.into()))
         });
-        let mut found: Vec<(ListenerSpec<'_>, &Value)> =
-            named.filter_map(|json| Some((read(json).ok()?, json))).collect();
+        let mut found: Vec<(ListenerSpec<'_>, Listener<'_>)> =
+            named.filter_map(|view| Some((read(view.json()).ok()?, view))).collect();
         if found.is_empty() {
             return Err(Problem::new(
                 "NoMatchingParent",
@@ -207,22 +213,22 @@ impl Parent {
             ));
         }
 
-        found.retain(|(one, json)| {
-            route_kinds(one).0.contains(&kind(route)) && self.allows(&json["allowedRoutes"], "Same", route, cluster)
+        found.retain(|(one, view)| {
+            route_kinds(one).0.contains(&kind(route)) && self.allows(view.allowed_routes(), "Same", route, cluster)
         });
         if found.is_empty() {
             let message = "no listener allows routes of this kind and namespace: see its protocol and allowedRoutes";
             return Err(Problem::new("NotAllowedByListeners", message));
         }
 
-        let own = match items(&route.spec()["hostnames"]) {
+        let own = match RouteSpec::new(route.spec()).hostnames().as_slice() {
             [] => &[Value::Null],
             named => named,
         };
-        let attach = |(listener, json): (ListenerSpec<'a>, &'a Value)| {
+        let attach = |(listener, view): (ListenerSpec<'a>, Listener<'a>)| {
             let shared = |name| hostnames::intersection(text(name), listener.hostname);
             let hostnames = Vec::from_iter(own.iter().filter_map(shared));
-            let is_passthrough = json["tls"]["mode"] == "Passthrough";
+            let is_passthrough = view.tls().mode() == "Passthrough";
             (!hostnames.is_empty()).then_some(Attachment {
                 listener: listener.name,
                 is_passthrough,

@@ -59,11 +59,13 @@ pub fn follow(
         let message = format!("{name} is a {named} of the group \"{group}\", but must be a {wanted} of the group \"\"");
         return Err(Problem::new(wrong_kind, &message));
     }
+
     let own_kind = kind(from);
     let own_namespace = from.key.namespace.as_str();
     if namespace == own_namespace {
         return Ok(target);
     }
+
     let is_source =
         |one: &ObjectRef<'_>| [one.group, one.kind, one.namespace] == [GROUP, own_kind, own_namespace].map(Some);
     let is_target = |one: &ObjectRef<'_>| {
@@ -77,6 +79,7 @@ pub fn follow(
             Err(_) => note = format!("; the grant {} is unreadable", grant.name()),
         }
     }
+
     let message =
         format!("{wanted} {name} needs a ReferenceGrant in {namespace}, from {own_kind}s of {own_namespace}{note}");
     Err(Problem::new("RefNotPermitted", &message))

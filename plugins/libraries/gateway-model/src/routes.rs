@@ -10,6 +10,7 @@ use crate::{
     full_name, hostnames, items, kind, matches,
     parents::{self, Attachment, Parent},
     read, text,
+    views::{BackendRef, RouteRule, RouteSpec},
 };
 use network_annotations::nginx;
 use sampan_sdk::{
@@ -38,7 +39,7 @@ pub struct Resolved<'a> {
 pub fn resolve<'a>(route: &'a Object, cluster: &dyn Cluster) -> Vec<Resolved<'a>> {
     let mut all = Vec::new();
     let mut bytes = 0_usize;
-    for reference in items(&route.spec()["parentRefs"]) {
+    for reference in RouteSpec::new(route.spec()).parent_refs() {
         let Some(parent) = parents::key(route, reference).and_then(|key| Parent::get(&key, cluster)) else {
             continue;
         };
@@ -83,11 +84,16 @@ fn or_default(list: &Value) -> &[Value] {
     }
 }
 
-/// Reads by path, so that an unreadable rule still counts as a restriction.
-fn restricts_access(route: &Object, rule: &Value) -> bool {
-    let owners = items(&rule["backendRefs"]).iter().chain([rule]);
-    let mut filters = owners.flat_map(|owner| items(&owner["filters"]));
-    filters.any(|filter| matches!(text(&filter["type"]), "ExtensionRef" | "ExternalAuth"))
+fn rules_of(route: &Object) -> impl Iterator<Item = RouteRule<'_>> {
+    let rules = RouteSpec::new(route.spec()).rules();
+    or_default(rules.json()).iter().map(RouteRule::new)
+}
+
+/// Reads only the types of the filters, so that an unreadable rule still counts as a restriction.
+fn restricts_access(route: &Object, rule: RouteRule<'_>) -> bool {
+    let of_backends = rule.backend_refs().iter().flat_map(BackendRef::filters);
+    let mut filters = of_backends.chain(rule.filters());
+    filters.any(|filter| matches!(filter.type_(), "ExtensionRef" | "ExternalAuth"))
         || annotations::check(route).is_err()
 }
 
@@ -104,12 +110,12 @@ fn bytes_per_host(route: &Object) -> usize {
             other => 16 + text(other).len(),
         }
     }
-    let of_rule = |rule: &Value| {
-        let matches = &rule["matches"];
+    let of_rule = |rule: RouteRule<'_>| {
+        let matches = rule.matches().json();
         let own = size(matches);
-        own + or_default(matches).len() * (ENTRY_BYTES + size(rule) - own)
+        own + or_default(matches).len() * (ENTRY_BYTES + size(rule.json()) - own)
     };
-    or_default(&route.spec()["rules"]).iter().map(of_rule).sum()
+    rules_of(route).map(of_rule).sum()
 }
 
 /// The converted rules of a route, and their first problems.
@@ -137,7 +143,7 @@ impl<'a> Rules<'a> {
             invalid: None,
             unresolved: None,
         };
-        for (index, rule) in or_default(&route.spec()["rules"]).iter().enumerate() {
+        for (index, rule) in rules_of(route).enumerate() {
             match rules.add(index, rule) {
                 Ok(()) => rules.has_valid = true,
                 Err(Problem { reason, message }) => {
@@ -160,10 +166,10 @@ impl<'a> Rules<'a> {
         }
     }
 
-    fn add(&mut self, index: usize, rule: &Value) -> Result<(), Problem> {
+    fn add(&mut self, index: usize, rule: RouteRule<'_>) -> Result<(), Problem> {
         let route = self.route;
         let is_grpc = self.traffic == Traffic::Grpc;
-        let specs = or_default(&rule["matches"]);
+        let specs = or_default(rule.matches().json());
         let matches = Vec::from_iter(specs.iter().map(if is_grpc { matches::grpc } else { matches::http }));
 
         let error = Action::respond(
@@ -202,28 +208,31 @@ impl<'a> Rules<'a> {
     }
 
     /// Sets the action only if the whole rule is valid.
-    fn set_action(&mut self, rule: &Value, entry: &mut Route) -> Result<(), Problem> {
+    fn set_action(&mut self, rule: RouteRule<'_>, entry: &mut Route) -> Result<(), Problem> {
         annotations::check(self.route)?;
         check_fields(self.route.spec(), "parentRefs hostnames rules")?;
-        check_fields(rule, "name matches filters backendRefs timeouts retry")?;
-        let own = Filters::new(&rule["filters"], true)?;
-        let targets = items(&rule["backendRefs"]).iter().map(|one| self.target(one));
+        check_fields(rule.json(), "name matches filters backendRefs timeouts retry")?;
+
+        let own = Filters::new(rule.filters(), true)?;
+        let targets = rule.backend_refs().iter().map(|one| self.target(one));
         let forward = Forward {
             targets: targets.collect::<Result<_, _>>()?,
             host: own.host,
             path: own.path,
             request_headers: own.request_headers.into_iter().chain(buffering(self.route)).collect(),
             mirrors: own.mirrors.iter().filter_map(|one| self.mirror(one)).collect(),
-            timeouts: filters::timeouts(&rule["timeouts"])?,
-            retry: rule.get("retry").map(filters::retry).transpose()?,
+            timeouts: filters::timeouts(rule.timeouts())?,
+            retry: rule.json().get("retry").map(filters::retry).transpose()?,
             affinity: None,
         };
+
         let redirects = own.redirect.is_some() || forward.targets.iter().any(|one| one.redirect.is_some());
         if own.extensions.len() > 1 || (redirects && own.extensions.len() + own.mirrors.len() > 0) {
             let message =
                 "a rule may have one ExtensionRef, and one that redirects no ExtensionRef and no RequestMirror";
             return Err(Problem::new("IncompatibleFilters", message));
         }
+
         entry.access.filter = own.extensions.first().map(|one| self.filter_slot(one)).transpose()?;
         entry.action = own.redirect.map_or(Action::Forward(forward), Action::Redirect);
         (entry.cors, entry.response_headers) = (own.cors, own.response_headers);
@@ -255,14 +264,14 @@ impl<'a> Rules<'a> {
         }
     }
 
-    fn target(&mut self, reference: &Value) -> Result<Target, Problem> {
-        check_fields(reference, "group kind namespace name port weight filters")?;
-        let own = Filters::new(&reference["filters"], false)?;
+    fn target(&mut self, reference: BackendRef<'_>) -> Result<Target, Problem> {
+        check_fields(reference.json(), "group kind namespace name port weight filters")?;
+        let own = Filters::new(reference.filters(), false)?;
         // A pool that does not exist answers 503, which is gRPC's UNAVAILABLE.
         let absent = (self.traffic == Traffic::Grpc).then(|| "unresolved".to_owned());
         Ok(Target {
-            pool: self.pool(&ObjectRef::read(reference)?).or(absent),
-            weight: read::<Option<u32>>(&reference["weight"])?.unwrap_or(1),
+            pool: self.pool(&ObjectRef::read(reference.json())?).or(absent),
+            weight: read::<Option<u32>>(reference.weight())?.unwrap_or(1),
             redirect: own.redirect,
             host: own.host,
             path: own.path,
@@ -272,7 +281,8 @@ impl<'a> Rules<'a> {
     }
 
     fn mirror(&mut self, spec: &MirrorSpec<'_>) -> Option<Mirror> {
-        let (pool, (numerator, denominator)) = (self.pool(&spec.backend_ref)?, filters::fraction(spec));
+        let pool = self.pool(&spec.backend_ref)?;
+        let (numerator, denominator) = filters::fraction(spec);
         Some(Mirror {
             pool,
             numerator,

@@ -1,5 +1,8 @@
 //! Resolves certificates and certificate authorities: those of Gateways and listeners, and BackendTLSPolicies.
-use crate::{Cluster, ObjectRef, Problem, TLS_POLICIES, check_fields, items, precedence, read, references, text};
+use crate::{
+    Cluster, ObjectRef, Problem, TLS_POLICIES, check_fields, precedence, read, references,
+    views::{BackendTlsPolicySpec, GatewaySpec},
+};
 use sampan_sdk::{
     Value,
     controller::{Key, Object},
@@ -54,7 +57,7 @@ struct AltName<'a> {
 }
 
 fn frontend(gateway: &Object) -> Result<Frontend<'_>, Problem> {
-    read(&gateway.spec()["tls"]["frontend"])
+    read(GatewaySpec::new(gateway.spec()).tls().frontend().json())
 }
 
 fn usable(key: Key, kind: &str, reason: &'static str, cluster: &dyn Cluster) -> Result<Reference, Problem> {
@@ -106,7 +109,8 @@ pub(crate) fn certificates(from: &Object, list: &Value, cluster: &dyn Cluster) -
 /// # Errors
 /// If its reference is invalid.
 pub fn client_certificate(gateway: &Object, cluster: &dyn Cluster) -> Result<Option<Reference>, Problem> {
-    match &gateway.spec()["tls"]["backend"]["clientCertificateRef"] {
+    let backend = GatewaySpec::new(gateway.spec()).tls().backend();
+    match backend.client_certificate_ref().json() {
         Value::Null => Ok(None),
         reference => {
             let reference = ObjectRef::read(reference)?;
@@ -188,16 +192,14 @@ pub struct Policy {
 
 /// Returns the Services that a policy targets, each with the name of a port, or with the empty name for all.
 ///
-/// It reads by path, since the Services of an unreadable policy must not get unencrypted connections.
+/// It reads leniently, since the Services of an unreadable policy must not get unencrypted connections.
 pub fn targets(policy: &Object) -> impl Iterator<Item = (Key, &str)> {
-    let all = items(&policy.spec()["targetRefs"]).iter();
-    let services = all.filter(|one| text(&one["group"]).is_empty() && one["kind"] == "Service");
+    let all = BackendTlsPolicySpec::new(policy.spec()).target_refs().iter();
+    let services = all.filter(|one| one.group().is_empty() && one.kind() == "Service");
     services.map(|one| {
-        let namespace = one["namespace"].as_str().unwrap_or(&policy.key.namespace);
-        (
-            Key::new("services", namespace, text(&one["name"])),
-            text(&one["sectionName"]),
-        )
+        let namespace = one.namespace().unwrap_or(&policy.key.namespace);
+        let service = Key::new("services", namespace, one.name().unwrap_or_default());
+        (service, one.section_name())
     })
 }
 
@@ -210,10 +212,10 @@ pub fn policy_for(service: &Key, section: &str, cluster: &dyn Cluster) -> Option
 
 impl Policy {
     pub fn new(policy: &Object, cluster: &dyn Cluster) -> Self {
-        let spec = policy.spec();
-        let validation = &policy.spec()["validation"];
-        let mut supported = check_fields(spec, "targetRefs validation options")
-            .and(check_fields(&spec["options"], ""))
+        let spec = BackendTlsPolicySpec::new(policy.spec());
+        let validation = spec.validation().json();
+        let mut supported = check_fields(spec.json(), "targetRefs validation options")
+            .and(check_fields(spec.options(), ""))
             .and(check_fields(
                 validation,
                 "caCertificateRefs wellKnownCACertificates hostname subjectAltNames",

@@ -8,6 +8,7 @@ use crate::{
     nginx::{Rules, Settings},
 };
 use object_views::{HTTPIngressPath, Ingress, IngressServiceBackend, IngressSpec, Service};
+use pod_model::gateway_api::{ObjectReference, ReferenceGrantSpec};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -88,17 +89,22 @@ impl<'a> ServiceName<'a> {
     }
 
     fn is_granted(&self, from: &str, grant: &Value) -> bool {
-        let is_source = |one: &Value| {
-            let kind = one["kind"].as_str().unwrap_or_default();
-            let is_route = one["group"] == "gateway.networking.k8s.io" && kind.ends_with("Route");
-            one["namespace"] == from && (is_route || (one["group"] == "networking.k8s.io" && kind == "Ingress"))
+        let is_source = |one: ObjectReference<'_>| {
+            let is_route = one.group() == "gateway.networking.k8s.io" && one.kind().ends_with("Route");
+            let is_ingress = one.group() == "networking.k8s.io" && one.kind() == "Ingress";
+            one.namespace() == Some(from) && (is_route || is_ingress)
         };
-        let is_target = |one: &Value| {
-            let is_named = one["name"].as_str().is_none_or(|name| name == self.name);
-            one["group"].as_str().is_none_or(str::is_empty) && one["kind"] == "Service" && is_named
+        let is_target = |one: ObjectReference<'_>| {
+            let is_named = one.name().is_none_or(|name| name == self.name);
+            // An unreadable name must not stand for all Services.
+            one.group().is_empty()
+                && one.kind() == "Service"
+                && is_named
+                && ObjectReference::checked(one.json()).is_ok()
         };
-        let items = |field: &str| grant[field].as_array().into_iter().flatten();
-        items("from").any(is_source) && items("to").any(is_target)
+
+        let grant = ReferenceGrantSpec::new(grant);
+        grant.from().iter().any(is_source) && grant.to().iter().any(is_target)
     }
 
     /// Returns the cause and the remedy if it does not admit a namespace.
@@ -209,6 +215,13 @@ mod tests {
                 "Ingress",
                 "shop",
                 json!({"kind": "Service", "name": "other"}),
+                false,
+            ),
+            (
+                "networking.k8s.io",
+                "Ingress",
+                "shop",
+                json!({"kind": "Service", "name": 7}),
                 false,
             ),
         ] {

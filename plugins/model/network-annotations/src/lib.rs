@@ -16,7 +16,7 @@ pub mod ingress;
 pub mod nginx;
 pub mod service;
 
-use object_views::ObjectMeta;
+use object_views::metadata_of;
 use pod_model::cidr;
 use serde_json::Value;
 
@@ -32,7 +32,7 @@ pub enum Meaning {
 
 /// Returns the annotations of an object in JSON.
 pub fn of(object: &Value) -> impl Iterator<Item = (&str, &str)> {
-    let annotations = ObjectMeta::new(&object["metadata"]).annotations();
+    let annotations = metadata_of(object).annotations();
     let all = annotations.json().as_object().into_iter().flatten();
     all.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)))
 }

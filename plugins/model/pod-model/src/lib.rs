@@ -1,5 +1,5 @@
 //! The meaning of a pod's fields, as Kubernetes defines it. The kernel and the plugins both use this library, so they agree.
-//! It also has the notation of address ranges and the keys of labels, which both of them need.
+//! It also has the notation of address ranges, the keys of labels and the views of the Gateway API, which both of them need.
 //!
 //! The functions take plain inputs, since callers hold pods as JSON, as typed structs or as symbols. They read no clock and
 //! do no I/O. The replicated state calls them while it applies the log: a change of a result needs a feature level there.
@@ -7,6 +7,7 @@ pub mod cidr;
 pub mod claims;
 pub mod conditions;
 pub mod containers;
+pub mod gateway_api;
 pub mod pod_level;
 pub mod qos;
 pub mod quantity;

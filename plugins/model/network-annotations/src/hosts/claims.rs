@@ -1,7 +1,7 @@
 //! The hosts that one Ingress asks for, and those with whom it shares them.
 use super::{HELD_SINCE, RELEASE_HOSTS, SHARE_HOSTS};
 use crate::{ingress::literal_prefix, list};
-use object_views::{HTTPIngressPath, Ingress, IngressSpec, IngressTLS, ObjectMeta};
+use object_views::{HTTPIngressPath, Ingress, IngressSpec, IngressTLS, List, ObjectMeta};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -60,12 +60,17 @@ pub struct Claims {
     pub hosts: BTreeMap<String, Use>,
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
+object_views::declare! {
+    /// A Certificate of cert-manager.
+    Certificate {
+        metadata: ObjectMeta<'a>;
+        spec: CertificateSpec<'a>;
+    }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+    CertificateSpec {
+        common_name: &'a str = "commonName";
+        dns_names: List<'a, &'a str> = "dnsNames";
+    }
 }
 
 impl Claims {
@@ -109,12 +114,13 @@ impl Claims {
 
     /// Reads a Certificate of cert-manager, whose solver has an Ingress only during a challenge.
     pub fn of_certificate(certificate: &Value) -> Self {
-        let mut claims = Self::of_metadata(ObjectMeta::new(&certificate["metadata"]));
+        let certificate = Certificate::new(certificate);
+        let mut claims = Self::of_metadata(certificate.metadata());
         // No Ingress has such a name.
         claims.id.name.insert_str(0, "certificate/");
 
-        let spec = &certificate["spec"];
-        let names = items(&spec["dnsNames"]).chain([&spec["commonName"]]).map(text);
+        let spec = certificate.spec();
+        let names = spec.dns_names().iter().chain([spec.common_name()]);
         // A wildcard is proved by DNS.
         for host in names.filter(|host| !host.starts_with('*')) {
             claims.add(host, Use::Challenges);

@@ -7,6 +7,7 @@ use gateway_model::{
     CLASSES, GATEWAYS, GRANTS, GROUP, LISTENER_SETS, ROUTES, TLS_POLICIES, annotations,
     backends::{self, Backend, Traffic},
     items, parents, text, tls,
+    views::{GatewaySpec, ObjectReference, RouteSpec},
 };
 use sampan_sdk::{
     Value,
@@ -14,7 +15,7 @@ use sampan_sdk::{
     ingress_02::{Change, Delta},
     network::Service,
     serde_json::{self, json},
-    views::ObjectMeta,
+    views::{AnyObject, ObjectMeta},
 };
 use serde::Deserialize;
 use std::{
@@ -74,10 +75,10 @@ fn parse(key: &ObjectKey, json: &str) -> Option<Object> {
     };
     for (name, value) in metadata.annotations.as_object().into_iter().flatten() {
         if annotations::has_effect(name, text(value)) {
-            json["metadata"][ObjectMeta::ANNOTATIONS][name] = value.clone();
+            json[AnyObject::METADATA][ObjectMeta::ANNOTATIONS][name] = value.clone();
         }
     }
-    json["spec"] = fields.spec;
+    json[AnyObject::SPEC] = fields.spec;
     Some(Object::new(key.clone(), 0, json))
 }
 
@@ -100,19 +101,16 @@ fn pools_of(route: &Object) -> BTreeSet<PoolKey> {
 /// Returns the objects that the entries of an object depend on. A ReferenceGrant without a name stands for all of a namespace.
 fn dependencies(object: &Object) -> Vec<ObjectKey> {
     fn add_grants(value: &Value, keys: &mut Vec<ObjectKey>) {
-        keys.extend(
-            value["namespace"]
-                .as_str()
-                .map(|namespace| ObjectKey::new(GRANTS, namespace, "")),
-        );
+        let namespace = ObjectReference::new(value).namespace();
+        keys.extend(namespace.map(|namespace| ObjectKey::new(GRANTS, namespace, "")));
         let fields = value.as_object().into_iter().flat_map(|fields| fields.values());
         fields.chain(items(value)).for_each(|inner| add_grants(inner, keys));
     }
 
-    let spec = object.spec();
+    let gateway = GatewaySpec::new(object.spec());
     let namespace = ObjectKey::new("namespaces", "", &object.key.namespace);
     let mut keys = match object.key.resource.as_str() {
-        GATEWAYS => vec![ObjectKey::new(CLASSES, "", text(&spec["gatewayClassName"]))],
+        GATEWAYS => vec![ObjectKey::new(CLASSES, "", gateway.gateway_class_name())],
         LISTENER_SETS => parents::gateway_of(object).into_iter().chain([namespace]).collect(),
         resource if ROUTES.contains(&resource) => backends::services(object)
             .chain(parents::of_route(object))
@@ -120,8 +118,10 @@ fn dependencies(object: &Object) -> Vec<ObjectKey> {
             .collect(),
         _ => return Vec::new(),
     };
-    for field in ["listeners", "tls", "rules"] {
-        add_grants(&spec[field], &mut keys);
+
+    let rules = RouteSpec::new(object.spec()).rules();
+    for part in [gateway.listeners().json(), gateway.tls().json(), rules.json()] {
+        add_grants(part, &mut keys);
     }
     keys
 }
