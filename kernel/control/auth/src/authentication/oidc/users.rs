@@ -63,6 +63,11 @@ impl Mapping {
     fn texts(&self, attribute: &str, claims: &Value) -> Result<Vec<String>, TokenError> {
         let (value, prefix) = self.value(attribute, claims)?;
         let entries = value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice);
+        // Leaving such an entry out would let the user pass a rule that excludes a group.
+        if entries.iter().any(|entry| !entry.is_string() && !entry.is_null()) {
+            return Err(self.refusal(attribute));
+        }
+
         let texts = entries.iter().filter_map(Value::as_str).filter(|text| !text.is_empty());
         Ok(texts.map(|text| format!("{prefix}{text}")).collect())
     }
@@ -126,5 +131,26 @@ impl UserMapping {
         who.groups.retain(|group| !group.starts_with(RESERVED));
         who.groups.push(AUTHENTICATED.to_owned());
         Ok(who)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_that_are_no_texts_refuse_the_token() {
+        let mapping = Mapping::Claim {
+            name: "groups".to_owned(),
+            prefix: String::new(),
+        };
+        let groups = |value: Value| mapping.texts("groups", &json!({ "groups": value })).ok();
+
+        assert_eq!(groups(json!(["a", "b"])).unwrap(), ["a", "b"]);
+        assert_eq!(groups(json!("a")).unwrap(), ["a"]);
+        assert_eq!(groups(Value::Null), Some(Vec::new()));
+        for wrong in [json!(7), json!(["a", 7]), json!([{"name": "banned"}])] {
+            assert_eq!(groups(wrong), None);
+        }
     }
 }
