@@ -1,5 +1,5 @@
 //! Requests to the Kubernetes API of the hub or of the member.
-use federation_model::{items, text};
+use federation_model::views::ObjectList;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sampan_image_http::{Host, Request, Response};
 use serde_json::Value;
@@ -97,10 +97,11 @@ impl<H: Host> Api<H> {
                 }
                 page => page?,
             };
-            items(&page["items"]).iter().for_each(&mut visit);
-            next = escape(text(&page["metadata"]["continue"]));
+            let page = ObjectList::new(&page);
+            page.items().iter().for_each(&mut visit);
+            next = escape(page.metadata().continue_token());
             if next.is_empty() {
-                return Ok(text(&page["metadata"]["resourceVersion"]).to_owned());
+                return Ok(page.metadata().resource_version().to_owned());
             }
         }
     }

@@ -6,7 +6,8 @@ use crate::{
     api::{Api, Error, METADATA_LIST},
     work,
 };
-use federation_model::{CLUSTER, metadata};
+use federation_model::CLUSTER;
+use object_views::metadata_of;
 use sampan_image_http::Host;
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
@@ -43,14 +44,14 @@ impl Informer {
         }
         let mut versions = BTreeMap::new();
         let revision = hub.list(&self.path, METADATA_LIST, |work| {
-            let metadata = metadata(work);
+            let metadata = metadata_of(work);
             versions.insert(metadata.name().to_owned(), metadata.resource_version().to_owned());
         })?;
         self.works.retain(|name, _| versions.contains_key(name));
 
         let mut is_consistent = true;
         for (name, version) in versions {
-            let is_listed = |work: &Value| metadata(work).resource_version() == version;
+            let is_listed = |work: &Value| metadata_of(work).resource_version() == version;
             if !self.works.get(&name).is_some_and(is_listed) {
                 let work = hub.find(&format!("{}/{name}", work::collection()))?;
                 is_consistent &= work.as_ref().is_some_and(is_listed);

@@ -1,8 +1,8 @@
 //! The objects in the member. An object without the label of this hub is never changed or deleted: each write has a
 //! precondition, so that this also holds if someone creates or replaces the object at the same moment.
 use crate::api::{Api, Error, JSON, METADATA, escape};
-use federation_model::{HUB, api_path, metadata, quantities, requests, resource_of, text};
-use object_views::{Node, ObjectMeta, Pod};
+use federation_model::{HUB, api_path, api_version_of, kind_of, quantities, requests, resource_of};
+use object_views::{AnyObject, Node, ObjectMeta, Pod, metadata_of};
 use pod_model::{conditions, quantity, resources::Resources};
 use sampan_image_http::Host;
 use serde_json::{Value, json};
@@ -67,7 +67,7 @@ impl<H: Host> MemberCluster<H> {
             Some(object) => Some(object),
             None => self.api.find(&path)?,
         };
-        let is_foreign = |object: &Value| metadata(object).labels().get(HUB) != Some(&self.hub_id);
+        let is_foreign = |object: &Value| metadata_of(object).labels().get(HUB) != Some(&self.hub_id);
         if object.as_ref().is_some_and(is_foreign) {
             let message = "the member has an object of this name that the hub did not make";
             return Err(Failure::Object("NameTaken", message.to_owned()));
@@ -98,10 +98,10 @@ impl<H: Host> MemberCluster<H> {
         }
 
         let mut labelled = manifest.clone();
-        labelled["metadata"][ObjectMeta::LABELS][HUB] = json!(self.hub_id);
+        labelled[AnyObject::METADATA][ObjectMeta::LABELS][HUB] = json!(self.hub_id);
         let written = match object {
             Some(object) => {
-                labelled["metadata"][ObjectMeta::UID] = metadata(&object).json()[ObjectMeta::UID].clone();
+                labelled[AnyObject::METADATA][ObjectMeta::UID] = metadata_of(&object).json()[ObjectMeta::UID].clone();
                 self.api.apply(&path, &labelled)?
             }
             None => self.create(&path, labelled)?,
@@ -112,7 +112,7 @@ impl<H: Host> MemberCluster<H> {
 
     fn create(&mut self, path: &str, mut object: Value) -> Result<Value, Error> {
         // A creation ignores the version, and no existing object has this one.
-        object["metadata"][ObjectMeta::RESOURCE_VERSION] = json!("1");
+        object[AnyObject::METADATA][ObjectMeta::RESOURCE_VERSION] = json!("1");
         match self.api.apply(path, &object) {
             Err(Error::Refused(404, _)) => {}
             written => return written,
@@ -120,7 +120,7 @@ impl<H: Host> MemberCluster<H> {
 
         // The namespace is missing, or the kind has been removed.
         self.discovery.clear();
-        let metadata = json!({"name": metadata(&object).namespace()});
+        let metadata = json!({"name": metadata_of(&object).namespace()});
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
         match self.api.post("/api/v1/namespaces", &namespace) {
             Ok(_) | Err(Error::Refused(409, _)) => self.api.apply(path, &object),
@@ -136,7 +136,7 @@ impl<H: Host> MemberCluster<H> {
         };
         self.applied.remove(&found.path);
         if let Some(object) = found.object {
-            let preconditions = json!({"uid": metadata(&object).json()[ObjectMeta::UID]});
+            let preconditions = json!({"uid": metadata_of(&object).json()[ObjectMeta::UID]});
             let options = json!({"preconditions": preconditions, "propagationPolicy": "Background"});
             self.api.delete(&found.path, &options)?;
         }
@@ -144,8 +144,8 @@ impl<H: Host> MemberCluster<H> {
     }
 
     fn path(&mut self, manifest: &Value) -> Result<String, Failure> {
-        let version = text(&manifest["apiVersion"]);
-        let kind = text(&manifest["kind"]);
+        let version = api_version_of(manifest);
+        let kind = kind_of(manifest);
         let root = api_path(version);
         if self
             .discovery
@@ -160,8 +160,8 @@ impl<H: Host> MemberCluster<H> {
             return Err(Failure::Object("KindMissing", message));
         };
 
-        let metadata = metadata(manifest);
-        let parts = [metadata.namespace(), text(&resource["name"]), metadata.name()];
+        let metadata = metadata_of(manifest);
+        let parts = [metadata.namespace(), resource.name(), metadata.name()];
         Ok(format!("{root}/namespaces/{}", parts.map(escape).join("/")))
     }
 
@@ -200,7 +200,7 @@ impl<H: Host> MemberCluster<H> {
 }
 
 fn is_same_version(one: &Value, other: &Value) -> bool {
-    let version = |object| (metadata(object).uid(), metadata(object).resource_version());
+    let version = |object| (metadata_of(object).uid(), metadata_of(object).resource_version());
     version(one) == version(other)
 }
 
@@ -215,7 +215,7 @@ fn summary(object: &Value) -> Value {
     ];
     let metadata: Value = fields
         .into_iter()
-        .map(|name| (name, metadata(object).json()[name].clone()))
+        .map(|name| (name, metadata_of(object).json()[name].clone()))
         .collect();
-    json!({"apiVersion": object["apiVersion"], "metadata": metadata, "status": object["status"]})
+    json!({"apiVersion": object[AnyObject::API_VERSION], "metadata": metadata, "status": AnyObject::new(object).status()})
 }

@@ -5,8 +5,8 @@ use crate::{
     clock::now_seconds,
     time,
 };
-use federation_model::{metadata, text};
-use object_views::OwnerReference;
+use federation_model::{api_version_of, kind_of};
+use object_views::{OwnerReference, metadata_of};
 use sampan_image_http::Host;
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ const OVERDUE_MS: u64 = 60_000;
 
 /// Returns the kind of the objects that own a workload's pods; `None` for other objects.
 pub fn owner_kind(entry: &Value) -> Option<&'static str> {
-    match (text(&entry["apiVersion"]), text(&entry["kind"])) {
+    match (api_version_of(entry), kind_of(entry)) {
         ("apps/v1", "Deployment" | "ReplicaSet") => Some("ReplicaSet"),
         ("apps/v1", "StatefulSet") => Some("StatefulSet"),
         ("apps/v1", "DaemonSet") => Some("DaemonSet"),
@@ -34,15 +34,15 @@ pub fn remain<H: Host>(api: &mut Api<H>, entry: &Value) -> Result<bool, Error> {
         let name = owner.name();
         // The name of a ReplicaSet ends with a hash, and that of a Job with a time.
         let stem = name.rsplit_once('-').map_or("", |(stem, _)| stem);
-        owner.kind() == kind && metadata(entry).name() == if entry["kind"] == kind { name } else { stem }
+        owner.kind() == kind && metadata_of(entry).name() == if kind_of(entry) == kind { name } else { stem }
     };
-    let path = format!("/api/v1/namespaces/{}/pods", escape(metadata(entry).namespace()));
+    let path = format!("/api/v1/namespaces/{}/pods", escape(metadata_of(entry).namespace()));
 
     let now_ms = now_seconds() * 1000;
     let mut found = false;
     api.list(&path, METADATA_LIST, |pod| {
-        let end = metadata(pod).deletion_timestamp().and_then(time::parse);
-        found |= metadata(pod).owner_references().iter().any(is_own)
+        let end = metadata_of(pod).deletion_timestamp().and_then(time::parse);
+        found |= metadata_of(pod).owner_references().iter().any(is_own)
             && end.is_none_or(|end| now_ms < end.saturating_add(OVERDUE_MS));
     })?;
     Ok(found)

@@ -6,8 +6,11 @@ use crate::{
     member::{Failure, MemberCluster},
     pods, time,
 };
-use federation_model::{API_VERSION, FINALIZER, NAMESPACE, is_listed, items, metadata, object_id, text};
-use object_views::{Condition, CronJob, CronJobStatus, DeploymentStatus, ObjectMeta};
+use federation_model::{
+    API_VERSION, FINALIZER, NAMESPACE, api_version_of, kind_of, object_id,
+    views::{Work, WorkObjects},
+};
+use object_views::{AnyObject, Condition, CronJob, CronJobStatus, DeploymentStatus, ObjectMeta, metadata_of};
 use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Map, Value, json};
@@ -69,18 +72,19 @@ pub fn sync<H: Host>(
     hub: &mut Api<H>,
     member: &mut MemberCluster<H>,
 ) -> Result<Option<Value>, Failed> {
-    let path = format!("{}/{}", collection(), metadata(work).name());
+    let path = format!("{}/{}", collection(), metadata_of(work).name());
     let mut write = |path: &str, patch: Value| hub.merge(path, &patch).map_err(Failed::Hub);
     let mut problems = Problems::default();
 
-    let known = items(&work["status"]["manifests"]);
+    let reported = Work::new(work).status();
+    let known = reported.manifests().as_slice();
     let mut entries: Vec<Value> = known.iter().map(entry).collect();
     let mut found = Vec::new();
     let mut provided = Vec::new();
     for manifest in wanted(work) {
         let read = deciding(manifest, work, all).and_then(|manifest| Ok((manifest, member.read(manifest)?)));
         if matches!(read, Err(Failure::Object("NameTaken", _)))
-            && is_listed(&work["spec"], "optional", &object_id(manifest))
+            && objects_of(work).optional().contains(&object_id(manifest))
         {
             provided.push(report(manifest, &Value::Null, true));
         } else if let Some(read) = problems.note(manifest, read)? {
@@ -107,18 +111,18 @@ pub fn sync<H: Host>(
 
     let left = remove_unwanted(entries, work, all, member, &mut problems)?;
     if is_deleting(work) && left.is_empty() {
-        let finalizers = metadata(work).finalizers().iter();
+        let finalizers = metadata_of(work).finalizers().iter();
         let others: Vec<&str> = finalizers.filter(|other| *other != FINALIZER).collect();
         let metadata =
-            json!({"finalizers": others, "resourceVersion": metadata(work).json()[ObjectMeta::RESOURCE_VERSION]});
+            json!({"finalizers": others, "resourceVersion": metadata_of(work).json()[ObjectMeta::RESOURCE_VERSION]});
         return write(&path, json!({"metadata": metadata})).map(|_| None);
     }
 
     let messages: Vec<&str> = problems.0.iter().take(MAX_NAMED).map(|(_, text)| &**text).collect();
     let reason = problems.0.first().map(|(reason, _)| *reason);
-    let conditions = with_condition(&work["status"], "Applied", reason, &messages.join("; "));
-    let status = json!({"observedGeneration": metadata(work).json()[ObjectMeta::GENERATION], "manifests": left, "conditions": conditions});
-    if status == work["status"] {
+    let conditions = with_condition(reported.json(), "Applied", reason, &messages.join("; "));
+    let status = json!({"observedGeneration": metadata_of(work).json()[ObjectMeta::GENERATION], "manifests": left, "conditions": conditions});
+    if status == *reported.json() {
         return Ok(None);
     }
     write(&format!("{path}/status"), json!({"status": status})).map(Some)
@@ -148,13 +152,12 @@ fn remove_unwanted<H: Host>(
     }
 
     let is_used_by_others = |entry: &Value| {
-        let is_beside = |one: &Value| metadata(one).namespace() == metadata(entry).namespace();
+        let is_beside = |one: &Value| metadata_of(one).namespace() == metadata_of(entry).namespace();
         all.iter().any(|other| {
-            metadata(other).name() != metadata(work).name()
-                && is_listed(&other["spec"], "inUse", &object_id(entry))
-                && items(&other["status"]["manifests"])
-                    .iter()
-                    .any(|one| is_beside(one) && is_ending(one))
+            let reports = Work::new(other).status().manifests().as_slice();
+            metadata_of(other).name() != metadata_of(work).name()
+                && objects_of(other).in_use().contains(&object_id(entry))
+                && reports.iter().any(|one| is_beside(one) && is_ending(one))
         })
     };
     let mut left = Vec::new();
@@ -172,24 +175,26 @@ fn remove_unwanted<H: Host>(
 }
 
 pub fn is_deleting(object: &Value) -> bool {
-    metadata(object).has(ObjectMeta::DELETION_TIMESTAMP)
+    metadata_of(object).has(ObjectMeta::DELETION_TIMESTAMP)
 }
 
 fn wanted(work: &Value) -> &[Value] {
     if is_deleting(work) {
         &[]
     } else {
-        items(&work["spec"]["manifests"])
+        Work::new(work).spec().manifests().as_slice()
     }
+}
+
+fn objects_of(work: &Value) -> WorkObjects<'_> {
+    Work::new(work).spec().objects()
 }
 
 /// Returns the group, kind, namespace and name.
 fn identity(manifest: &Value) -> [&str; 4] {
-    let group = text(&manifest["apiVersion"])
-        .split_once('/')
-        .map_or("", |(group, _)| group);
-    let metadata = metadata(manifest);
-    [group, text(&manifest["kind"]), metadata.namespace(), metadata.name()]
+    let group = api_version_of(manifest).split_once('/').map_or("", |(group, _)| group);
+    let metadata = metadata_of(manifest);
+    [group, kind_of(manifest), metadata.namespace(), metadata.name()]
 }
 
 fn among(manifests: &[Value], manifest: &Value) -> Option<usize> {
@@ -199,14 +204,14 @@ fn among(manifests: &[Value], manifest: &Value) -> Option<usize> {
 /// Returns the manifest that counts for an object, which Works may share: that of the first Work that does not just retain it.
 fn deciding<'a>(manifest: &'a Value, work: &Value, all: &[&'a Value]) -> Result<&'a Value, Failure> {
     let id = object_id(manifest);
-    let retains = |work: &Value| is_listed(&work["spec"], "retained", &id);
+    let retains = |work: &Value| objects_of(work).retained().contains(&id);
     let sharing = all
         .iter()
         .filter_map(|other| Some((*other, &wanted(other)[among(wanted(other), manifest)?])));
     match sharing.min_by_key(|(other, _)| retains(other)) {
         Some((_, theirs)) if retains(work) => Ok(theirs),
         Some((other, theirs)) if theirs != manifest => {
-            let message = format!("the Work \"{}\" has it with other content", metadata(other).name());
+            let message = format!("the Work \"{}\" has it with other content", metadata_of(other).name());
             Err(Failure::Object("PolicyConflict", message))
         }
         _ => Ok(manifest),
@@ -216,12 +221,13 @@ fn deciding<'a>(manifest: &'a Value, work: &Value, all: &[&'a Value]) -> Result<
 /// Returns the part of a manifest that names its object.
 fn entry(manifest: &Value) -> Value {
     let [_, kind, namespace, name] = identity(manifest);
-    json!({"apiVersion": manifest["apiVersion"], "kind": kind, "metadata": {"namespace": namespace, "name": name}})
+    json!({"apiVersion": manifest[AnyObject::API_VERSION], "kind": kind, "metadata": {"namespace": namespace, "name": name}})
 }
 
 /// Returns the entry of an object with the counts of its status, and the conditions of a workload.
 fn report(manifest: &Value, object: &Value, is_applied: bool) -> Value {
-    let mut counts: Map<String, Value> = object["status"].as_object().cloned().unwrap_or_default();
+    let status = AnyObject::new(object).status();
+    let mut counts: Map<String, Value> = status.as_object().cloned().unwrap_or_default();
     let observed = counts
         .remove(DeploymentStatus::OBSERVED_GENERATION.name)
         .unwrap_or_default();
@@ -230,8 +236,8 @@ fn report(manifest: &Value, object: &Value, is_applied: bool) -> Value {
         counts.insert(CronJobStatus::ACTIVE.into(), jobs.len().into());
     }
 
-    let has_rollouts = object["apiVersion"] == "apps/v1";
-    let is_observed = !has_rollouts || observed == metadata(object).json()[ObjectMeta::GENERATION];
+    let has_rollouts = api_version_of(object) == "apps/v1";
+    let is_observed = !has_rollouts || observed == metadata_of(object).json()[ObjectMeta::GENERATION];
     let mut entry = entry(manifest);
     entry["status"] = counts.into();
     entry["current"] = json!(is_applied && is_observed && !is_deleting(object));
@@ -246,7 +252,7 @@ fn report(manifest: &Value, object: &Value, is_applied: bool) -> Value {
                 .message(cut(condition.message()))
                 .build()
         };
-        entry["conditions"] = conditions::all(&object["status"]).iter().map(without_times).collect();
+        entry["conditions"] = conditions::all(status).iter().map(without_times).collect();
     }
     entry
 }

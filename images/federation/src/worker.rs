@@ -8,8 +8,12 @@ use crate::{
     work::{self, Failed},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use federation_model::{API_VERSION, NAMESPACE, TOKEN_SECONDS, items, metadata, text, token_path, worker_name};
-use object_views::{TokenRequest, TokenRequestStatus};
+use federation_model::{
+    API_VERSION, NAMESPACE, TOKEN_SECONDS, token_path,
+    views::{ManagedCluster, ManagedClusterStatus},
+    worker_name,
+};
+use object_views::{AnyObject, TokenRequest, TokenRequestStatus, metadata_of};
 use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Value, json};
@@ -39,7 +43,7 @@ struct Schedule {
 }
 
 fn version_of(work: &Value) -> Value {
-    let metadata = metadata(work);
+    let metadata = metadata_of(work);
     json!([metadata.uid(), metadata.generation(), work::is_deleting(work)])
 }
 
@@ -103,11 +107,9 @@ impl<H: Host> Worker<H> {
         let cluster = format!("/apis/{API_VERSION}/managedclusters/{}", self.name);
         if self.hub.host.now() >= self.probe_due {
             let mut stored = self.hub.get(&cluster)?;
-            self.status = stored["status"].take();
-            self.member.namespaces = items(&stored["spec"]["namespaces"])
-                .iter()
-                .map(|name| text(name).to_owned())
-                .collect();
+            self.status = stored[AnyObject::STATUS].take();
+            let namespaces = ManagedCluster::new(&stored).spec().namespaces();
+            self.member.namespaces = namespaces.iter().map(str::to_owned).collect();
             self.probe_due = self.hub.host.now() + self.period;
             // A server that sheds load has answered.
             self.failure = self
@@ -123,7 +125,7 @@ impl<H: Host> Worker<H> {
         // The Works come first: the controller believes their counts as soon as the member is ready.
         let synced = self.sync_due();
         // The answer to the controller's ping shows that this loop runs.
-        let mut status = json!({"pong": self.status["ping"].as_u64().unwrap_or(0)});
+        let mut status = json!({"pong": ManagedClusterStatus::new(&self.status).ping().max(0)});
         if let Some(conditions) = self.conditions(&synced) {
             status["conditions"] = conditions;
         }
@@ -143,7 +145,7 @@ impl<H: Host> Worker<H> {
             let mut written = self
                 .hub
                 .merge(&format!("{cluster}/status"), &json!({"status": status}))?;
-            self.status = written["status"].take();
+            self.status = written[AnyObject::STATUS].take();
         }
 
         match synced {

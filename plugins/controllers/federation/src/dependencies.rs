@@ -1,8 +1,9 @@
 //! The objects that a manifest needs beside it.
 use crate::works::Role;
-use federation_model::{metadata, pod_template};
+use federation_model::pod_template;
 use sampan_sdk::{
     controller::{Key, Object, Query, Snapshot},
+    metadata_of,
     pod_model::references,
     views::{Ingress, PodSpec, PodTemplateSpec, Secret, ServiceAccount, ServiceSpec},
 };
@@ -55,7 +56,7 @@ pub fn ids(manifest: &Value) -> impl Iterator<Item = String> {
 
 /// Returns the hub's objects that go with a manifest: those that it names, and the Services that select its pods.
 pub fn read(manifest: &Value, snapshot: &dyn Snapshot) -> Vec<(Object, Role)> {
-    let namespace = metadata(manifest).namespace();
+    let namespace = metadata_of(manifest).namespace();
     let mut found = Vec::new();
     for (kind, name, role) in named(manifest).into_iter().filter(|(kind, ..)| *kind != CLAIM) {
         let key = Key::new(&format!("{}s", kind.to_lowercase()), namespace, name);

@@ -5,9 +5,11 @@ use crate::{
     policy::{Policy, WeightPreference},
     problem::Problem,
     templates::Template,
-    works,
 };
-use federation_model::{items, pod_template, quantities, requests};
+use federation_model::{
+    pod_template, quantities, requests,
+    views::{ManagedClusterStatus, PropagationPolicyStatus, WorkSpec},
+};
 use sampan_sdk::{controller::Object, views::PodTemplateSpec};
 use serde_json::{Value, json};
 
@@ -48,11 +50,11 @@ pub fn placed(templates: &[Template]) -> Value {
 
 /// Returns by how many replicas a workload was scaled down since the Works were written.
 fn scaled_down(policy: &Policy, id: &str, wanted: u64) -> u64 {
-    let mut placed = items(&policy.status()["placedReplicas"]).iter();
+    let mut placed = PropagationPolicyStatus::new(policy.status()).placed_replicas().iter();
     let before = placed
-        .find(|entry| entry["object"] == id)
-        .and_then(|entry| entry["replicas"].as_u64());
-    before.unwrap_or(0).saturating_sub(wanted)
+        .find(|entry| entry.object() == id)
+        .map_or(0, |entry| entry.replicas());
+    u64::try_from(before).unwrap_or(0).saturating_sub(wanted)
 }
 
 /// Returns the replicas of each member; `None` if each gets the template as it is.
@@ -61,7 +63,7 @@ pub fn replicas(policy: &Policy, template: &Template, members: &[MemberCluster])
     let preference = policy.weights();
     let is_dynamic = preference.dynamic_weight.is_some();
     let share = |member: &MemberCluster| {
-        let replicas = |spec| federation_model::replicas(works::find(spec, &template.id));
+        let replicas = |spec: WorkSpec<'_>| federation_model::replicas(spec.manifest(&template.id));
         let current = member.specs().find_map(replicas).unwrap_or(0);
         let rollout = member.rollout(&template.id);
         let weight = if is_dynamic {
@@ -132,8 +134,8 @@ fn static_weight(preference: &WeightPreference, cluster: &Object) -> u64 {
 
 /// Returns how many further pods of a workload fit into the sum of a member's free resources.
 fn room(template: &Template, cluster: &Object) -> u64 {
-    let summary = &cluster.status()["resourceSummary"];
-    let free = quantities(&summary["allocatable"]).minus(quantities(&summary["allocated"]));
+    let summary = ManagedClusterStatus::new(cluster.status()).resource_summary();
+    let free = quantities(summary.allocatable()).minus(quantities(summary.allocated()));
     let pod = requests(PodTemplateSpec::new(pod_template(&template.manifest)).spec().json());
     let limits = [
         free.milli_cpu.checked_div(pod.milli_cpu),

@@ -5,9 +5,13 @@ use crate::{
     problem::Problem,
     rollout::Rollout,
     templates::has_labels,
-    works::{self, work_key},
+    works::work_key,
 };
-use federation_model::{NAMESPACE, is_joined_for, worker_name};
+use federation_model::{
+    NAMESPACE,
+    views::{ManagedClusterSpec, WorkSpec, WorkStatus},
+    worker_name,
+};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     time,
@@ -63,18 +67,26 @@ impl MemberCluster {
     }
 
     pub fn rollout(&self, id: &str) -> Rollout<'_> {
-        let report = works::find(self.status(), id);
+        let report = self.status().report(id);
         Rollout {
             member: self.cluster.name(),
-            manifest: works::find(self.spec(), id),
+            manifest: self.spec().manifest(id),
             report,
-            is_current: !self.is_outdated && self.is_observed() && report["current"] == true,
+            is_current: !self.is_outdated && self.is_observed() && report.current(),
         }
     }
 
     /// Returns the spec of the Work, and then those of its predecessors.
-    pub fn specs(&self) -> impl Iterator<Item = &Value> {
-        self.work.iter().chain(&self.predecessors).map(Object::spec)
+    pub fn specs(&self) -> impl Iterator<Item = WorkSpec<'_>> {
+        self.work
+            .iter()
+            .chain(&self.predecessors)
+            .map(|work| WorkSpec::new(work.spec()))
+    }
+
+    /// Returns whether the Work has an object that the policy no longer gives to the member.
+    pub fn retains(&self, id: &str) -> bool {
+        self.spec().objects().retained().contains(id)
     }
 
     pub fn is_reachable(&self) -> bool {
@@ -84,33 +96,34 @@ impl MemberCluster {
     /// Returns how long a silent member can still seem ready: a period until its worker asks, one until the request times
     /// out, a second for the report, and one because conditions have whole seconds.
     fn seconds_to_notice_silence(&self) -> u64 {
-        let period = self.cluster.spec()["periodSeconds"].as_u64().unwrap_or(0);
-        period.saturating_mul(2).saturating_add(2)
+        period_seconds(&self.cluster).saturating_mul(2).saturating_add(2)
     }
 
-    /// Returns the spec of the Work; null without one.
-    pub fn spec(&self) -> &Value {
-        self.work.as_ref().map_or(&Value::Null, Object::spec)
+    /// Returns the spec of the Work, which is not set without one.
+    pub fn spec(&self) -> WorkSpec<'_> {
+        WorkSpec::new(self.work.as_ref().map_or(&Value::Null, Object::spec))
     }
 
-    /// Returns the status of the Work; null without one, or if the member cannot be asked.
-    pub fn status(&self) -> &Value {
+    /// Returns the status of the Work, which is not set without one, or if the member cannot be asked.
+    pub fn status(&self) -> WorkStatus<'_> {
         let work = self
             .work
             .as_ref()
             .filter(|_| self.is_reachable() && self.why_stale().is_none());
-        work.map_or(&Value::Null, Object::status)
+        WorkStatus::new(work.map_or(&Value::Null, Object::status))
     }
 
     /// Returns whether the worker has reported on the current spec of the Work.
     pub fn is_observed(&self) -> bool {
-        let work = self
-            .work
-            .as_ref()
-            .filter(|work| work.spec()["selectedMembers"] == self.selected);
-        let generation = work.map(Object::generation);
-        generation.is_some_and(|generation| self.status()["observedGeneration"] == generation)
+        let Some(work) = &self.work else { return false };
+        *self.spec().selected_members().json() == self.selected
+            && self.status().observed_generation() == Some(work.generation())
     }
+}
+
+/// Returns how often a member's worker asks it.
+pub fn period_seconds(cluster: &Object) -> u64 {
+    u64::try_from(ManagedClusterSpec::new(cluster.spec()).period_seconds()).unwrap_or(0)
 }
 
 /// Returns whether a `clusterAffinity` or `targetCluster` matches a member. An empty one matches all.
@@ -126,7 +139,7 @@ fn is_wanted(policy: &Policy, cluster: &Object) -> bool {
 }
 
 fn is_selected(policy: &Policy, cluster: &Object) -> bool {
-    is_wanted(policy, cluster) && is_joined_for(cluster.spec(), &policy.key.namespace)
+    is_wanted(policy, cluster) && ManagedClusterSpec::new(cluster.spec()).is_joined_for(&policy.key.namespace)
 }
 
 /// Returns a problem for each member that matches a policy, but is not joined for its namespace.
@@ -232,7 +245,7 @@ pub fn classify(policy: &Policy, snapshot: &dyn Snapshot, now_ms: u64, plan: &mu
         let silent_since = since(member).zip(any_ready_since).map(|(own, other)| own.max(other));
         let is_reachable = member.is_reachable();
         let own_since = since(member);
-        member.steps = match (is_reachable, member.spec()["evicted"] == true) {
+        member.steps = match (is_reachable, member.spec().evicted()) {
             (true, false) => RETURN_STEPS,
             (true, true) => (0..RETURN_STEPS)
                 .find(|done| !has_lasted(return_step, done + 1, own_since))

@@ -5,7 +5,7 @@ use crate::{
     problem::Problem,
     templates,
 };
-use federation_model::text;
+use federation_model::{kind_of, views::ResourceSelector};
 use sampan_sdk::controller::Object;
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ const FIXED: [&str; 7] = [
 /// Applies the rules that match a template and a member, in their order.
 pub fn apply(policy: &Policy, template: &Object, cluster: &Object, manifest: &mut Value) -> Result<(), Problem> {
     let applies = |rule: &&OverrideRule| {
-        let mut selectors = rule.resource_selectors.iter();
+        let mut selectors = rule.resource_selectors.iter().map(ResourceSelector::new);
         members::matches(&rule.target_cluster, cluster) && selectors.any(|one| templates::selects(one, template))
     };
     let rules = policy.spec.override_rules.iter().filter(applies);
@@ -31,7 +31,7 @@ pub fn apply(policy: &Policy, template: &Object, cluster: &Object, manifest: &mu
         let operator = overrider.operator.as_str();
         let path = overrider.path.as_str();
         if FIXED.contains(&path) || patch(manifest, operator, path, overrider.value.clone()).is_none() {
-            let kind = text(&template.json["kind"]);
+            let kind = kind_of(&template.json);
             let name = template.name();
             let message = format!("{}: cannot {operator} {path} in {kind} {name}", cluster.name());
             return Err(Problem::new("OverrideFailed", &message));

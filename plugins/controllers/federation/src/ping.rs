@@ -2,6 +2,8 @@
 //!
 //! The controller writes its time into `status.ping` of a ManagedCluster, and the worker copies that to `status.pong`. So their
 //! clocks need not agree. A worker that has never written `pong` is of an earlier version, and is not asked.
+use crate::members::period_seconds;
+use federation_model::views::ManagedClusterStatus;
 use sampan_sdk::{
     controller::{Object, Plan},
     pod_model::conditions,
@@ -14,12 +16,14 @@ const INTERVAL_MS: u64 = 60_000;
 
 /// Sends the next ping when it is due, or marks the member's reports as stale. The worker removes that mark.
 pub fn check(cluster: &Object, now_ms: u64, plan: &mut Plan) {
-    let Some(pong) = cluster.status()["pong"].as_u64() else {
+    let status = ManagedClusterStatus::new(cluster.status());
+    let Some(pong) = status.pong().and_then(|pong| u64::try_from(pong).ok()) else {
         return;
     };
-    let ping = cluster.status()["ping"].as_u64().unwrap_or(0);
-    let period = cluster.spec()["periodSeconds"].as_u64().filter(|_| ping != pong);
-    let allowed = INTERVAL_MS.saturating_add(period.unwrap_or(0).saturating_mul(1000));
+    let ping = u64::try_from(status.ping()).unwrap_or(0);
+    let period = if ping == pong { 0 } else { period_seconds(cluster) };
+    let allowed = INTERVAL_MS.saturating_add(period.saturating_mul(1000));
+
     // The cluster's time may have been set back.
     let age = now_ms.abs_diff(ping);
     if age < allowed {

@@ -119,8 +119,14 @@ fn lacks_nodes(template: &Template, members: &[MemberCluster]) -> Option<Problem
 
 fn find_predecessors(policy: &Key, member: &mut MemberCluster, templates: &[Template], snapshot: &dyn Snapshot) {
     for template in templates.iter().filter(|template| is_workload(&template.manifest)) {
-        if member.specs().all(|spec| works::find(spec, &template.id).is_null()) {
-            let found = works::of_others(policy, Some(member.cluster.name()), "selected", &template.id, snapshot);
+        if member.specs().all(|spec| spec.manifest(&template.id).is_null()) {
+            let found = works::of_others(
+                policy,
+                Some(member.cluster.name()),
+                works::SELECTED,
+                &template.id,
+                snapshot,
+            );
             member
                 .predecessors
                 .extend(found.iter().filter_map(|(work, _)| snapshot.get(&work.key)));

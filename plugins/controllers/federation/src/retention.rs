@@ -12,9 +12,10 @@ use crate::{
     workload_status,
     works::{self, Item, Role},
 };
-use federation_model::{is_listed, is_workload, items, metadata, needs_replacement, text};
+use federation_model::{is_workload, kind_of, needs_replacement, views::WorkSpec};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
+    metadata_of,
     views::{Deployment, DeploymentSpec},
 };
 use serde_json::{Value, json};
@@ -107,7 +108,7 @@ impl Retention<'_> {
             }
             // Two policies that retain a workload must not undo each other's sums.
             let is_first = || {
-                let others = works::of_others(self.policy, None, "selected", id, self.snapshot);
+                let others = works::of_others(self.policy, None, works::SELECTED, id, self.snapshot);
                 others.iter().all(|(_, other)| self.policy < other)
             };
             if let Some(original) = &former.original
@@ -138,7 +139,7 @@ impl Retention<'_> {
         }
         let former = self.formers.get(&item.id).filter(|_| item.role == Role::Selected)?;
         let is_taken_over = former.successor.as_ref().is_some_and(|successor| {
-            let others = works::of_others(self.policy, Some(cluster), "selected", &item.id, self.snapshot);
+            let others = works::of_others(self.policy, Some(cluster), works::SELECTED, &item.id, self.snapshot);
             others.iter().any(|(_, other)| other == successor)
         });
         let loses_pods = former.lacks_nodes && member.rollout(&item.id).may_have_daemons();
@@ -194,7 +195,7 @@ impl Retention<'_> {
                 ..
             } => {
                 // If the former labels still match, the object has changed and the selector is right.
-                let key = Key::new("", "", metadata(&item.manifest).name());
+                let key = Key::new("", "", metadata_of(&item.manifest).name());
                 let matched =
                     is_selected || templates::is_selected_by(policy, &Object::new(key, 0, item.manifest.clone()));
                 (has_empty_selector && !matched).then_some("a selector of the policy matches nothing")
@@ -211,7 +212,7 @@ impl Retention<'_> {
 
     /// Returns whether a deleted workload has left its ReplicaSets or ControllerRevisions in the hub.
     fn has_orphaned_history(&self, manifest: &Value) -> bool {
-        let resource = match text(&manifest["kind"]) {
+        let resource = match kind_of(manifest) {
             "Deployment" => "replicasets.apps",
             "StatefulSet" | "DaemonSet" => "controllerrevisions.apps",
             _ => return false,
@@ -237,8 +238,8 @@ impl Retention<'_> {
         let keeps_services = has_old_pods || workloads().any(|item| item.retained.is_some());
         let mut in_use: BTreeSet<String> = staying().flat_map(|item| dependencies::ids(&item.manifest)).collect();
         for spec in member.specs().filter(|_| has_old_pods) {
-            in_use.extend(items(&spec["objects"]["inUse"]).iter().map(|id| text(id).to_owned()));
-            in_use.extend(items(&spec["manifests"]).iter().flat_map(dependencies::ids));
+            in_use.extend(spec.objects().in_use().iter().map(str::to_owned));
+            in_use.extend(spec.manifests().iter().flat_map(dependencies::ids));
         }
 
         let exists = |item: &Item| {
@@ -251,9 +252,9 @@ impl Retention<'_> {
             .filter(|item| item.retained.is_none() && exists(item))
             .collect();
         // An account that stays needs its Secrets.
-        open.sort_by_key(|item| item.manifest["kind"] != "ServiceAccount");
+        open.sort_by_key(|item| kind_of(&item.manifest) != "ServiceAccount");
         for item in open {
-            let is_service = item.role == Role::Dependency && item.manifest["kind"] == "Service";
+            let is_service = item.role == Role::Dependency && kind_of(&item.manifest) == "Service";
             if in_use.contains(&item.id) || (is_service && keeps_services) || self.is_used_by_others(&item.id, member) {
                 in_use.extend(dependencies::ids(&item.manifest));
                 item.retained = Some("pods in the member may use it".to_owned());
@@ -265,16 +266,21 @@ impl Retention<'_> {
     /// Returns whether another Work of a member uses an object without having it.
     fn is_used_by_others(&self, id: &str, member: &MemberCluster) -> bool {
         let has_it = |work: &Object| {
-            ["selected", "dependencies", "optional"]
-                .iter()
-                .any(|list| is_listed(work.spec(), list, id))
+            let objects = WorkSpec::new(work.spec()).objects();
+            objects.selected().contains(id) || objects.dependencies().contains(id) || objects.optional().contains(id)
         };
-        let users = works::of_others(self.policy, Some(member.cluster.name()), "inUse", id, self.snapshot);
+        let users = works::of_others(
+            self.policy,
+            Some(member.cluster.name()),
+            works::IN_USE,
+            id,
+            self.snapshot,
+        );
         users.iter().any(|(work, _)| !has_it(work))
     }
 }
 
 fn is_ready_in(members: &[MemberCluster], id: &str) -> bool {
-    let is_ready = |member: &MemberCluster| member.rollout(id).is_ready() && !is_listed(member.spec(), "retained", id);
+    let is_ready = |member: &MemberCluster| member.rollout(id).is_ready() && !member.retains(id);
     members::any_ready(members) && members.iter().filter(|member| member.counts()).all(is_ready)
 }

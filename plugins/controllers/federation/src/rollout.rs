@@ -1,7 +1,8 @@
 //! The progress of one object in one member, from its manifest and the worker's report.
 use crate::problem::Problem;
-use federation_model::{metadata, pod_template, replicas, text};
+use federation_model::{api_version_of, kind_of, pod_template, replicas, views::ObjectReport};
 use sampan_sdk::{
+    metadata_of,
     pod_model::conditions,
     views::{Condition, DaemonSetStatus, Deployment, DeploymentStatus, Field, JobStatus, StatefulSet},
 };
@@ -13,8 +14,8 @@ pub struct Rollout<'a> {
     pub member: &'a str,
     /// Null if the Work lacks the object.
     pub manifest: &'a Value,
-    /// The object's entry in the status of the Work; null if there is none, or it may be stale.
-    pub report: &'a Value,
+    /// The object's entry in the status of the Work. It is not set if there is none, or it may be stale.
+    pub report: ObjectReport<'a>,
     /// The member's controller has seen this manifest.
     pub is_current: bool,
 }
@@ -33,13 +34,13 @@ pub struct Pods {
 impl Rollout<'_> {
     /// Returns a count of the object's status in the member.
     pub fn count<Status, T>(&self, field: Field<Status, T>) -> u64 {
-        self.report["status"][field].as_u64().unwrap_or(0)
+        self.report.status()[field].as_u64().unwrap_or(0)
     }
 
     /// Returns the pods of a workload. A StatefulSet has these counts in the same fields as a Deployment.
     pub fn pods(&self) -> Pods {
         let waits = Deployment::new(self.manifest).spec().min_ready_seconds() > 0;
-        match (text(&self.manifest["apiVersion"]), text(&self.manifest["kind"])) {
+        match (api_version_of(self.manifest), kind_of(self.manifest)) {
             ("apps/v1", "Deployment" | "StatefulSet") => {
                 let ready = self.count(DeploymentStatus::READY_REPLICAS);
                 let available = self.count(DeploymentStatus::AVAILABLE_REPLICAS);
@@ -79,11 +80,11 @@ impl Rollout<'_> {
 
     /// Returns whether this is a DaemonSet that has pods by its last report, or has no report.
     pub fn may_have_daemons(&self) -> bool {
-        self.is_daemon_set() && (self.report["status"].is_null() || self.pods().wanted > 0)
+        self.is_daemon_set() && (self.report.status().is_null() || self.pods().wanted > 0)
     }
 
     fn is_daemon_set(&self) -> bool {
-        self.manifest["apiVersion"] == "apps/v1" && self.manifest["kind"] == "DaemonSet"
+        api_version_of(self.manifest) == "apps/v1" && kind_of(self.manifest) == "DaemonSet"
     }
 
     /// Returns whether pods may run, or be started, from another template than that of `next`. A StatefulSet can start a missing
@@ -138,13 +139,13 @@ impl Rollout<'_> {
     }
 
     fn cause(&self, kind: &str, holds: fn(Condition<'_>) -> bool) -> Option<Problem> {
-        let condition = Condition::new(conditions::find(self.report, kind)?);
+        let condition = Condition::new(conditions::find(self.report.json(), kind)?);
         (self.is_current && holds(condition)).then(|| self.problem(condition.reason(), condition.message()))
     }
 
     fn problem(&self, reason: &str, message: &str) -> Problem {
-        let kind = text(&self.manifest["kind"]);
-        let name = metadata(self.manifest).name();
+        let kind = kind_of(self.manifest);
+        let name = metadata_of(self.manifest).name();
         Problem::new(reason, &format!("{}: {kind} {name}: {message}", self.member))
     }
 }

@@ -8,12 +8,15 @@ use crate::{
     templates::Template,
     work_writes, workload_status, works,
 };
-use federation_model::{is_listed, is_workload, items, object_id};
+use federation_model::{
+    is_workload, object_id,
+    views::{ObjectReport, PropagationPolicyStatus},
+};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Snapshot},
     pod_model::conditions,
     time,
-    views::{Condition, Deployment},
+    views::{Condition, DeploymentStatus},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -37,13 +40,16 @@ pub fn report(
     }
 
     let scaled = || templates.iter().filter(|template| template.replicas().is_some());
-    let sum = |part: &Value, count: fn(&Value) -> Option<u64>| -> u64 {
+    let replicas = |member: &MemberCluster| -> u64 {
+        let manifests = scaled().map(|template| member.spec().manifest(&template.id));
+        manifests.filter_map(federation_model::replicas).sum()
+    };
+    let ready = |member: &MemberCluster| -> u64 {
+        let status = member.status();
         scaled()
-            .filter_map(|template| count(works::find(part, &template.id)))
+            .filter_map(|template| ready_replicas(status.report(&template.id)))
             .sum()
     };
-    let replicas = |member: &MemberCluster| sum(member.spec(), federation_model::replicas);
-    let ready = |member: &MemberCluster| sum(member.status(), ready_replicas);
     let wanted: u64 = if division::divides(policy) {
         scaled().filter_map(Template::replicas).sum()
     } else {
@@ -84,8 +90,8 @@ pub fn report(
     report_workloads(policy, templates, members, snapshot, now_ms, plan);
 }
 
-fn ready_replicas(report: &Value) -> Option<u64> {
-    Deployment::new(report).status().ready_replicas().try_into().ok()
+fn ready_replicas(report: ObjectReport<'_>) -> Option<u64> {
+    DeploymentStatus::new(report.status()).ready_replicas().try_into().ok()
 }
 
 /// Returns why a policy is not ready: the `problems` of its placement, and then those of its members.
@@ -105,7 +111,8 @@ fn not_ready(problems: &[Problem], members: &[MemberCluster], ready: u64, wanted
 /// Returns the part of the status that must change in the same plan as the Works.
 fn while_writing(policy: &Object, observed: &Value, placed: Value, now_ms: u64) -> Value {
     let mut status = json!({"placedReplicas": placed});
-    if policy.has_condition("Ready", "True") && policy.status()["observedObjects"] != *observed {
+    let reported = PropagationPolicyStatus::new(policy.status()).observed_objects();
+    if policy.has_condition("Ready", "True") && reported.json() != observed {
         let pending = Problem::new("NotReady", "the members have not acted on the last change yet");
         let mut all = conditions::all(policy.status()).to_vec();
         conditions::set(&mut all, condition("Ready", &[pending], policy, now_ms));
@@ -141,7 +148,7 @@ fn observed_objects(templates: &[Template]) -> Value {
 
 /// Returns the members in which another policy retains a workload, as that policy sees them, unless one of `own` reports on it.
 fn retaining(policy: &Object, id: &str, own: &[MemberCluster], snapshot: &dyn Snapshot) -> Vec<MemberCluster> {
-    let others = works::of_others(&policy.key, None, "retained", id, snapshot);
+    let others = works::of_others(&policy.key, None, works::RETAINED, id, snapshot);
     let others: BTreeSet<Key> = others.into_iter().map(|(_, other)| other).collect();
     let mut found = Vec::new();
     for member in others
@@ -149,8 +156,8 @@ fn retaining(policy: &Object, id: &str, own: &[MemberCluster], snapshot: &dyn Sn
         .flat_map(|other| members::read(other, |_| false, snapshot))
     {
         let reports =
-            |one: &MemberCluster| one.cluster.key == member.cluster.key && !one.rollout(id).report["status"].is_null();
-        if is_listed(member.spec(), "retained", id) && !own.iter().chain(&found).any(reports) {
+            |one: &MemberCluster| one.cluster.key == member.cluster.key && !one.rollout(id).report.status().is_null();
+        if member.retains(id) && !own.iter().chain(&found).any(reports) {
             found.push(member);
         }
     }
@@ -175,7 +182,7 @@ fn why_not_applied(member: &MemberCluster) -> Option<Problem> {
         return Some(Problem::new("Unknown", &format!("{name}: {cause}")));
     }
     let condition = if member.is_reachable() {
-        conditions::find(member.status(), "Applied").filter(|_| member.is_observed())
+        conditions::find(member.status().json(), "Applied").filter(|_| member.is_observed())
     } else {
         member.cluster.condition("Ready")
     };
@@ -193,8 +200,8 @@ fn why_not_ready(member: &MemberCluster) -> Option<Problem> {
     if let Some(problem) = why_not_applied(member) {
         return Some(Problem::new("NotReady", &problem.message));
     }
-    let ids = items(&member.spec()["manifests"]).iter().map(object_id);
-    let wanted = ids.filter(|id| !is_listed(member.spec(), "retained", id));
+    let ids = member.spec().manifests().iter().map(object_id);
+    let wanted = ids.filter(|id| !member.retains(id));
     wanted
         .filter_map(|id| member.rollout(&id).why_incomplete())
         .min_by_key(Problem::is_vague)

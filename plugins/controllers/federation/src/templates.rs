@@ -6,14 +6,18 @@ use crate::{
     problem::Problem,
     works::Role,
 };
-use federation_model::{RESOURCES, TEMPLATE, is_workload, items, metadata, object_id, replicas, resource_of, text};
+use federation_model::{
+    RESOURCES, TEMPLATE, api_version_of, is_workload, kind_of, object_id, replicas, resource_of,
+    views::{PropagationPolicySpec, ResourceSelector},
+};
 use network_annotations::hosts::HELD_SINCE;
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
+    metadata_of,
     pod_model::well_known,
     views::{
-        Container, CronJob, CronJobSpec, EnvVar, Job, JobSpec, LabelSelector, ObjectMeta, PodSpec, PodTemplateSpec,
-        Service, ServicePort, ServiceSpec,
+        AnyObject, Container, CronJob, CronJobSpec, EnvVar, Job, JobSpec, LabelSelector, ObjectMeta, PodSpec,
+        PodTemplateSpec, Service, ServicePort, ServiceSpec,
     },
 };
 use serde_json::{Value, json};
@@ -52,8 +56,10 @@ impl Template {
 pub fn select(policy: &Policy, snapshot: &dyn Snapshot, problems: &mut Vec<Problem>, plan: &mut Plan) -> Vec<Template> {
     let namespace = &policy.key.namespace;
     let mut found = BTreeMap::new();
-    for selector in &policy.spec.resource_selectors {
-        let resource = resource(selector, snapshot);
+    for selector in policy.spec.resource_selectors.iter().map(ResourceSelector::new) {
+        let version = selector.api_version();
+        let kind = selector.kind();
+        let resource = resource(version, kind, snapshot);
         if !resource
             .as_deref()
             .is_some_and(|resource| RESOURCES.contains(&resource))
@@ -61,22 +67,20 @@ pub fn select(policy: &Policy, snapshot: &dyn Snapshot, problems: &mut Vec<Probl
             plan.requeue_after(&policy.key, POLL_MS);
         }
 
-        let mut objects = match (&resource, selector["name"].as_str()) {
+        let mut objects = match (&resource, selector.name()) {
             (None, _) => Vec::new(),
             (Some(resource), Some(name)) => Vec::from_iter(snapshot.get(&Key::new(resource, namespace, name))),
             (Some(resource), None) => snapshot.list(&Query::in_namespace(resource, namespace)),
         };
         objects.retain(|object| selects(selector, object));
 
-        let version = text(&selector["apiVersion"]);
-        let kind = text(&selector["kind"]);
         if resource.is_none() {
             let message = format!("the hub has no namespaced kind {kind} in {version}");
             problems.push(Problem::new("KindMissing", &message));
         } else if objects.is_empty() {
             problems.push(Problem::new(
                 "NothingSelected",
-                &format!("no {kind} matches {selector}"),
+                &format!("no {kind} matches {}", selector.json()),
             ));
         }
         found.extend(objects.into_iter().map(|object| (object.key.clone(), object)));
@@ -102,8 +106,8 @@ pub fn select(policy: &Policy, snapshot: &dyn Snapshot, problems: &mut Vec<Probl
 
 /// Returns the hub's object for a manifest.
 pub fn original(manifest: &Value, snapshot: &dyn Snapshot) -> Option<Object> {
-    let resource = resource(manifest, snapshot)?;
-    let metadata = metadata(manifest);
+    let resource = resource(api_version_of(manifest), kind_of(manifest), snapshot)?;
+    let metadata = metadata_of(manifest);
     snapshot.get(&Key::new(&resource, metadata.namespace(), metadata.name()))
 }
 
@@ -117,22 +121,21 @@ pub fn policies(namespace: &str, snapshot: &dyn Snapshot) -> Vec<Object> {
 }
 
 pub fn is_selected_by(policy: &Object, object: &Object) -> bool {
-    items(&policy.spec()["resourceSelectors"])
-        .iter()
-        .any(|selector| selects(selector, object))
+    let selectors = PropagationPolicySpec::new(policy.spec()).resource_selectors();
+    selectors.iter().any(|selector| selects(selector, object))
 }
 
 /// Returns whether an entry of `resourceSelectors` matches an object.
-pub fn selects(selector: &Value, object: &Object) -> bool {
-    let group = |of: &Value| {
-        text(&of["apiVersion"])
-            .split_once('/')
-            .map(|(group, _)| group.to_owned())
-    };
-    selector["kind"] == object.json["kind"]
-        && group(selector) == group(&object.json)
-        && selector["name"].as_str().is_none_or(|name| name == object.name())
-        && has_labels(object, &selector["labelSelector"])
+pub fn selects(selector: ResourceSelector<'_>, object: &Object) -> bool {
+    selector.kind() == kind_of(&object.json)
+        && group_of(selector.api_version()) == group_of(api_version_of(&object.json))
+        && selector.name().is_none_or(|name| name == object.name())
+        && has_labels(object, selector.label_selector())
+}
+
+/// Returns the group of an `apiVersion`; `None` for the core group.
+fn group_of(version: &str) -> Option<&str> {
+    version.split_once('/').map(|(group, _)| group)
 }
 
 /// As [`Object::matches`], but a missing or empty selector matches everything.
@@ -142,14 +145,12 @@ pub fn has_labels(object: &Object, selector: &Value) -> bool {
     is_empty || object.matches(selector)
 }
 
-/// Returns the resource of a selector's or a manifest's kind, if the hub has it and it is namespaced.
-fn resource(selector: &Value, snapshot: &dyn Snapshot) -> Option<String> {
-    let version = text(&selector["apiVersion"]);
+/// Returns the resource of a kind, if the hub has it and it is namespaced.
+fn resource(version: &str, kind: &str, snapshot: &dyn Snapshot) -> Option<String> {
     let list = snapshot.get(&Key::new("APIResourceList", "", version))?;
-    let entry = resource_of(&list.json, text(&selector["kind"])).filter(|entry| entry["namespaced"] == true)?;
-    let plural = text(&entry["name"]);
-    Some(match version.split_once('/') {
-        Some((group, _)) => format!("{plural}.{group}"),
+    let plural = resource_of(&list.json, kind).filter(|entry| entry.namespaced())?.name();
+    Some(match group_of(version) {
+        Some(group) => format!("{plural}.{group}"),
         None => plural.to_owned(),
     })
 }
@@ -167,7 +168,7 @@ fn leave_to_older_policies(
         let Some(other) = older.find(|other| is_workload(&object.json) && is_selected_by(other, object)) else {
             return true;
         };
-        let kind = text(&object.json["kind"]);
+        let kind = kind_of(&object.json);
         let name = object.name();
         let message = format!("{kind} {name} belongs to the policy {}", other.name());
         problems.push(Problem::new("PolicyConflict", &message));
@@ -190,7 +191,7 @@ pub fn remove_hidden_variables(manifest: &mut Value) {
 }
 
 fn pod_spec_mut(manifest: &mut Value) -> Option<&mut Value> {
-    let workload = if manifest["kind"] == "CronJob" {
+    let workload = if kind_of(manifest) == "CronJob" {
         manifest
             .get_mut(CronJob::SPEC.name)?
             .get_mut(CronJobSpec::JOB_TEMPLATE.name)?
@@ -221,7 +222,7 @@ fn manifest(object: &Object) -> Value {
     };
 
     let mut manifest = object.json.clone();
-    remove(Some(&mut manifest), &["status"]);
+    remove(Some(&mut manifest), &[AnyObject::STATUS]);
     let mut annotations = object
         .metadata()
         .annotations()
@@ -230,10 +231,13 @@ fn manifest(object: &Object) -> Value {
         .cloned()
         .unwrap_or_default();
     annotations.retain(|name, _| !LOCAL_ANNOTATIONS.contains(&name.as_str()));
-    manifest["metadata"] = json!({
+    manifest[AnyObject::METADATA] = json!({
         "name": object.name(), "namespace": object.key.namespace, "labels": object.labels(), "annotations": annotations,
     });
-    remove(manifest["metadata"].get_mut(ObjectMeta::LABELS.name), &[TEMPLATE]);
+    remove(
+        manifest[AnyObject::METADATA].get_mut(ObjectMeta::LABELS.name),
+        &[TEMPLATE],
+    );
 
     if object.key.resource == "services"
         && let Some(spec) = manifest.get_mut(Service::SPEC.name)

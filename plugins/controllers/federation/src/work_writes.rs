@@ -37,7 +37,7 @@ pub fn write(policy: &Key, member: &MemberCluster, content: Content, plan: &mut 
     let reason = content.items.iter().rev().find_map(reason);
 
     let spec = spec(content, member);
-    if spec != *member.spec() && spec.to_string().len() > MAX_SPEC_BYTES {
+    if spec != *member.spec().json() && spec.to_string().len() > MAX_SPEC_BYTES {
         let message = format!("{cluster}: the objects have over 1.5 MB together: divide them among several policies");
         return Err(Problem::new("TooLarge", &message));
     }

@@ -4,7 +4,7 @@ use crate::{
     problem::{Problem, messages},
     rollout::{DEADLINE_EXCEEDED, Rollout},
 };
-use federation_model::{RESOURCES, TEMPLATE, object_id};
+use federation_model::{RESOURCES, TEMPLATE, kind_of, object_id};
 use sampan_sdk::{
     controller::{Object, Plan},
     pod_model::conditions,
@@ -40,13 +40,13 @@ pub fn report(workload: &Object, members: &[&MemberCluster], is_selected: bool, 
         );
     }
 
-    if workload.json["kind"] == "Deployment" {
+    if kind_of(&workload.json) == "Deployment" {
         let available: u64 = all
             .iter()
             .map(|one| one.count(DeploymentStatus::AVAILABLE_REPLICAS))
             .sum();
-        let is_available =
-            available >= assigned.max(replicas) || holds_in_all(|one| conditions::is_true(one.report, "Available"));
+        let is_available = available >= assigned.max(replicas)
+            || holds_in_all(|one| conditions::is_true(one.report.json(), "Available"));
         let failures: Vec<Problem> = counted.iter().filter_map(Rollout::replica_failure).collect();
 
         let mut list = conditions::all(workload.status()).to_vec();
@@ -110,7 +110,7 @@ fn sums(workload: &Object, rollouts: &[Rollout<'_>]) -> Map<String, Value> {
     }
 
     let mut sums: BTreeMap<&str, u64> = counts(workload.status()).map(|(name, _)| (name, 0)).collect();
-    for (name, count) in rollouts.iter().flat_map(|one| counts(&one.report["status"])) {
+    for (name, count) in rollouts.iter().flat_map(|one| counts(one.report.status())) {
         *sums.entry(name).or_default() += count;
     }
     // The servers leave out counts of 0.

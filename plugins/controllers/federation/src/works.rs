@@ -1,12 +1,17 @@
 //! Reads Works. `spec.objects` lists why each manifest is in a Work, so that a policy can respect the Works of others
 //! without reading their manifests.
 use crate::{POLICIES, WORKS};
-use federation_model::{CLUSTER, NAMESPACE, RETAINS, is_listed, items, object_id};
+use federation_model::{CLUSTER, NAMESPACE, RETAINS, object_id, views::WorkSpec};
 use sampan_sdk::controller::{Key, Object, Plan, Query, Snapshot};
 use serde_json::{Value, json};
 
 /// The label of a Work with the namespace of its policy.
 pub const POLICY_NAMESPACE: &str = "federation.sampan.dev/namespace";
+
+/// The lists by which [`of_others`] finds Works.
+pub const SELECTED: &str = "spec.objects.selected";
+pub const RETAINED: &str = "spec.objects.retained";
+pub const IN_USE: &str = "spec.objects.inUse";
 
 /// Why a policy has an object. Of two roles the first counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,29 +55,23 @@ pub fn parse_name(name: &str) -> Option<(&str, Key)> {
     Some((cluster, Key::new(POLICIES, namespace, name)))
 }
 
-/// Returns an object among those of a Work's spec or status; null if it is missing.
-pub fn find<'a>(part: &'a Value, id: &str) -> &'a Value {
-    let has_name = |one: &Value| id.ends_with(federation_model::metadata(one).name());
-    let mut manifests = items(&part["manifests"]).iter();
-    manifests
-        .find(|one| has_name(one) && object_id(one) == id)
-        .unwrap_or(&Value::Null)
-}
-
 /// Returns the objects of a Work's spec that are not among `wanted`.
-pub fn others_than(spec: &Value, wanted: &[Item]) -> Vec<Item> {
+pub fn others_than(spec: WorkSpec<'_>, wanted: &[Item]) -> Vec<Item> {
     let item = |manifest: &Value| {
         let id = object_id(manifest);
-        let mut roles = [("dependencies", Role::Dependency), ("optional", Role::Optional)].into_iter();
-        let role = roles
-            .find(|(list, _)| is_listed(spec, list, &id))
-            .map_or(Role::Selected, |(_, role)| role);
+        let role = if spec.objects().dependencies().contains(&id) {
+            Role::Dependency
+        } else if spec.objects().optional().contains(&id) {
+            Role::Optional
+        } else {
+            Role::Selected
+        };
         wanted
             .iter()
             .all(|item| item.id != id)
             .then(|| Item::new(manifest.clone(), role))
     };
-    items(&spec["manifests"]).iter().filter_map(item).collect()
+    spec.manifests().iter().filter_map(item).collect()
 }
 
 /// Requeues the policies of a namespace whose Works retain objects. Some of these policies are deleted.
@@ -100,7 +99,7 @@ pub fn of_others(
     }
     let query = Query::in_namespace(WORKS, NAMESPACE)
         .matching_labels(&labels)
-        .with_field(&format!("spec.objects.{list}"), id);
+        .with_field(list, id);
     let of_other = |work: Object| {
         let (_, other) = parse_name(work.name())?;
         (other != *policy && !work.is_deleting()).then_some((work, other))

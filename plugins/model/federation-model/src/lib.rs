@@ -1,11 +1,14 @@
 //! The names and sums on which `sampan federation`, the controller `federation` and the worker agree.
 //! `kernel/cli/commands/src/federation/definitions.yaml` has the schemas of the kinds.
-use object_views::{Container, CronJob, Deployment, DeploymentSpec, JobTemplateSpec, ObjectMeta, PodSpec};
+pub mod views;
+
+use object_views::{AnyObject, Container, CronJob, Deployment, DeploymentSpec, JobTemplateSpec, PodSpec, metadata_of};
 use pod_model::{
     containers, pod_level,
     resources::{Peak, Resources},
 };
 use serde_json::Value;
+use views::{ApiResource, ApiResourceList};
 
 /// Servers accept no definitions below `sampan.dev`, which is for built-in kinds.
 pub const API_VERSION: &str = "federation.sampan/v1";
@@ -49,12 +52,6 @@ pub const TOKEN_SECONDS: u64 = 90 * 86_400;
 /// Servers give an account in [`NAMESPACE`] whose name begins with this the Works of the member that the rest names.
 pub const WORKER_PREFIX: &str = "worker-";
 
-/// Returns whether a member, by the spec of its ManagedCluster, is joined for a namespace.
-pub fn is_joined_for(spec: &Value, namespace: &str) -> bool {
-    let joined = items(&spec["namespaces"]);
-    joined.is_empty() || joined.iter().any(|name| name == namespace)
-}
-
 /// Returns the name of a member's worker, and of its account and its Secret, in the hub.
 pub fn worker_name(cluster: &str) -> String {
     format!("{WORKER_PREFIX}{cluster}")
@@ -78,29 +75,27 @@ pub fn api_path(api_version: &str) -> String {
 }
 
 /// Returns the entry of a kind in an APIResourceList.
-pub fn resource_of<'a>(list: &'a Value, kind: &str) -> Option<&'a Value> {
-    let mut resources = items(&list["resources"]).iter();
-    resources.find(|resource| resource["kind"] == kind && !text(&resource["name"]).contains('/'))
+pub fn resource_of<'a>(list: &'a Value, kind: &str) -> Option<ApiResource<'a>> {
+    let mut resources = ApiResourceList::new(list).resources().iter();
+    resources.find(|resource| resource.kind() == kind && !resource.name().contains('/'))
+}
+
+pub fn api_version_of(manifest: &Value) -> &str {
+    AnyObject::new(manifest).api_version()
+}
+
+pub fn kind_of(manifest: &Value) -> &str {
+    AnyObject::new(manifest).kind()
 }
 
 /// Returns the name of an object in the lists of a Work's `spec.objects`, as in `Deployment.apps/web`.
 pub fn object_id(manifest: &Value) -> String {
-    let kind = text(&manifest["kind"]);
-    let name = metadata(manifest).name();
-    match text(&manifest["apiVersion"]).split_once('/') {
+    let kind = kind_of(manifest);
+    let name = metadata_of(manifest).name();
+    match api_version_of(manifest).split_once('/') {
         Some((group, _)) => format!("{kind}.{group}/{name}"),
         None => format!("{kind}/{name}"),
     }
-}
-
-/// Returns whether the spec of a Work has an object in one of the lists of `objects`.
-pub fn is_listed(spec: &Value, list: &str, id: &str) -> bool {
-    items(&spec["objects"][list]).iter().any(|listed| listed == id)
-}
-
-/// Returns the metadata of an object of any kind.
-pub fn metadata(object: &Value) -> ObjectMeta<'_> {
-    ObjectMeta::new(&object["metadata"])
 }
 
 /// Returns the replicas in the spec of a workload; `None` if it has none.
@@ -125,7 +120,7 @@ pub fn is_workload(manifest: &Value) -> bool {
 
 /// Returns whether an object has pods or data, so that its member leaves only once another member has it.
 pub fn needs_replacement(manifest: &Value) -> bool {
-    let has_data = matches!(text(&manifest["kind"]), "StatefulSet" | "PersistentVolumeClaim");
+    let has_data = matches!(kind_of(manifest), "StatefulSet" | "PersistentVolumeClaim");
     has_data || (is_workload(manifest) && replicas(manifest) != Some(0))
 }
 

@@ -8,12 +8,13 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
+use federation_model::views::PropagationPolicy;
 use sampan_api::{
     Key,
     rpc::RemovePluginRequest,
     views::{ObjectMeta, Plugin},
 };
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_manifests::doc::Doc;
 use sampan_output::{progress, terminal};
 use sampan_printers::age;
 use sampan_session::{Global, Session, failure::is_not_found};
@@ -236,10 +237,10 @@ pub async fn is_behind_its_objects(policy: &Doc, session: &Session) -> bool {
     if api_version_of(&policy.value) != crate::federation::API_VERSION {
         return false;
     }
-    for observed in list(&policy.value, "/status/observedObjects") {
-        let key = Key::new(text(observed, "/resource"), policy.namespace(), text(observed, "/name"));
+    for observed in PropagationPolicy::new(&policy.value).status().observed_objects() {
+        let key = Key::new(observed.resource(), policy.namespace(), observed.name());
         match session.get(&key).await {
-            Ok(object) if object.value[METADATA][ObjectMeta::GENERATION] != observed["generation"] => return true,
+            Ok(object) if object.value[METADATA][ObjectMeta::GENERATION] != *observed.generation() => return true,
             Err(error) if is_not_found(&error) => return true,
             // The user need not have the right to read them.
             _ => {}

@@ -1,14 +1,11 @@
 //! Writes the hub's account in a member, and removes rights that a join has replaced.
 use crate::{
     any_object::metadata_of,
-    federation::{
-        objects::{self, RBAC},
-        view::ClusterSpec,
-    },
+    federation::objects::{self, RBAC},
     kube_api::{Client, rest},
 };
 use anyhow::Result;
-use federation_model::{NAMESPACE, TOKEN_SECONDS, account_name, token_path};
+use federation_model::{NAMESPACE, TOKEN_SECONDS, account_name, token_path, views::ManagedClusterSpec};
 use sampan_api::views::{Deployment, TokenRequest};
 use serde_json::{Value, json};
 
@@ -16,10 +13,10 @@ use serde_json::{Value, json};
 const SHARED_ACCOUNT: &str = "worker";
 
 /// Gives a hub the rights in a member that the spec of its ManagedCluster needs, and no others. Returns its role.
-pub async fn grant(member: &Client, hub_id: &str, spec: &ClusterSpec<'_>) -> Result<Value> {
+pub async fn grant(member: &Client, hub_id: &str, spec: ManagedClusterSpec<'_>) -> Result<Value> {
     let role = member.apply(&objects::member_role(hub_id, spec)).await?;
     let mut wanted = Vec::from(objects::member_account(&role));
-    for namespace in &spec.namespaces {
+    for namespace in spec.namespaces() {
         wanted.push(objects::namespace(namespace));
         wanted.extend(objects::namespace_rights(&role, namespace, spec));
     }
@@ -33,7 +30,7 @@ pub async fn grant(member: &Client, hub_id: &str, spec: &ClusterSpec<'_>) -> Res
     );
     let roles = member.list(&roles).await?;
     let granted = roles.iter().map(|one| metadata_of(one).namespace());
-    for former in Vec::from_iter(granted.filter(|namespace| !spec.namespaces.contains(namespace))) {
+    for former in Vec::from_iter(granted.filter(|namespace| !spec.namespaces().contains(namespace))) {
         remove(member, &objects::namespace_rights(&role, former, spec)).await?;
     }
     Ok(role)

@@ -4,14 +4,15 @@ use crate::{
     federation::{
         accounts,
         objects::{self, Worker},
-        view::{ClusterSpec, Metadata, Share, Status},
+        view::{cluster_spec, policy_status},
     },
     kube_api::{Client, Endpoint, kubeconfig::decode, proxy, rest},
 };
 use anyhow::{Context, Result, bail, ensure};
 use federation_model::{
-    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, account_name, api_path, is_joined_for, items,
-    needs_replacement, object_id, text, worker_name,
+    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, account_name, api_path, needs_replacement, object_id,
+    views::{ClusterShare, ManagedCluster, ManagedClusterSpec, ObjectList, Work},
+    worker_name,
 };
 use sampan_api::views::{Condition, CustomResourceDefinition, Secret};
 use sampan_manifests::manifest;
@@ -86,7 +87,7 @@ fn ready_condition(cluster: &Value) -> Condition<'_> {
 async fn cluster_id(client: &Client) -> Result<String> {
     let namespace = client.find("/api/v1/namespaces/kube-system").await?;
     let namespace = namespace.with_context(|| format!("{} has no namespace kube-system", client.endpoint.url))?;
-    Ok(Metadata::of(&namespace)?.uid.to_owned())
+    Ok(metadata_of(&namespace).uid().to_owned())
 }
 
 impl Hub {
@@ -109,10 +110,11 @@ impl Hub {
         let all = self.client.list(&clusters()).await?;
         let mut spec = json!({"id": id, "apiEndpoint": member.endpoint.url, "periodSeconds": DEFAULT_PERIOD_SECONDS});
         for known in &all {
-            let metadata = Metadata::of(known)?;
-            let known_name = metadata.name;
-            match (known_name == name, known["spec"]["id"] == id) {
-                (true, true) if !metadata.is_deleting() => spec = known["spec"].clone(),
+            let metadata = metadata_of(known);
+            let known_name = metadata.name();
+            let known_spec = ManagedCluster::new(known).spec();
+            match (known_name == name, known_spec.id() == id) {
+                (true, true) if metadata.deletion_timestamp().is_none() => spec = known_spec.json().clone(),
                 (true, true) => bail!("{name} is leaving: complete that with `sampan federation leave {name} --force`"),
                 (true, false) => bail!("another cluster is the member {name}: choose another name with --name"),
                 (false, true) => bail!("this cluster is a member already, with the name {known_name}"),
@@ -137,7 +139,7 @@ impl Hub {
             }
             spec["namespaces"] = json!(namespaces);
         }
-        self.check_namespaces(&name, &spec).await?;
+        self.check_namespaces(&name, ManagedClusterSpec::new(&spec)).await?;
 
         let labels = settings
             .labels
@@ -150,7 +152,7 @@ impl Hub {
         let proxy = match (settings.proxy.or(of_context), self.secret(&name).await?) {
             (Some(given), _) => given,
             (None, Some(secret)) => decoded(&secret, "proxy")?,
-            (None, None) => proxy::of_environment(text(&spec["apiEndpoint"])).unwrap_or_default(),
+            (None, None) => proxy::of_environment(ManagedClusterSpec::new(&spec).api_endpoint()).unwrap_or_default(),
         };
         if !proxy.is_empty() {
             proxy::parse(&proxy)?;
@@ -161,15 +163,15 @@ impl Hub {
     }
 
     /// Checks that a member has no objects of the hub outside of its namespaces: the hub could no longer change or delete them.
-    async fn check_namespaces(&self, member: &str, spec: &Value) -> Result<()> {
-        if items(&spec["namespaces"]).is_empty() {
+    async fn check_namespaces(&self, member: &str, spec: ManagedClusterSpec<'_>) -> Result<()> {
+        if spec.namespaces().is_empty() {
             return Ok(());
         }
         let works = self.client.list(&works(&format!("{CLUSTER}%3D{member}"))).await?;
         let outside = works
             .iter()
             .map(|work| parts_of_name(metadata_of(work).name()))
-            .filter(|[_, namespace, _]| !is_joined_for(spec, namespace));
+            .filter(|[_, namespace, _]| !spec.is_joined_for(namespace));
         let policies = Vec::from_iter(outside.map(|[_, namespace, name]| format!("{namespace}/{name}"))).join(", ");
         ensure!(
             policies.is_empty(),
@@ -228,8 +230,7 @@ impl Hub {
     pub async fn join(&self, member: &Client, prepared: &Prepared, image: &str, timeout: Duration) -> Result<()> {
         let Prepared { cluster, proxy } = prepared;
         self.client.apply(&objects::namespace(NAMESPACE)).await?;
-        let spec = ClusterSpec::of(cluster)?;
-        let role = accounts::grant(member, &self.id, &spec).await?;
+        let role = accounts::grant(member, &self.id, cluster_spec(cluster)?).await?;
 
         let path = rest::path(cluster);
         // A merge keeps the labels that are not given again. Without them, policies would take their objects away.
@@ -260,7 +261,7 @@ impl Hub {
             ready.status() == "True" && ready.message().is_empty()
         };
         let last = self.client.wait(&path, timeout, &is_ready).await?;
-        let name = Metadata::of(cluster)?.name;
+        let name = metadata_of(cluster).name();
         let ready = ready_condition(&last);
         match ready.has(Condition::MESSAGE).then_some(ready.message()) {
             _ if is_ready(&last) => Ok(()),
@@ -309,8 +310,10 @@ impl Hub {
         self.client.delete(&path).await?;
 
         let works = format!("{works}&limit=1");
-        let is_empty =
-            |list: &Value| items(&list["items"]).is_empty() && text(&list["metadata"]["continue"]).is_empty();
+        let is_empty = |list: &Value| {
+            let page = ObjectList::new(list);
+            page.items().is_empty() && page.metadata().continue_token().is_empty()
+        };
         let has_left = self.client.wait(&path, timeout, &Value::is_null).await?.is_null()
             && is_empty(&self.client.wait(&works, timeout, &is_empty).await?);
         let removal = format!("`kubectl delete clusterrole {}` in {name}", account_name(&self.id));
@@ -330,21 +333,24 @@ impl Hub {
     async fn irreplaceable(&self, works: &str) -> Result<Vec<String>> {
         let mut found = Vec::new();
         for work in self.client.list(works).await? {
-            let metadata = Metadata::of(&work)?;
-            let first = items(&work["spec"]["manifests"])
-                .iter()
-                .find(|one| needs_replacement(one));
-            let Some(first) = first.filter(|_| !metadata.is_deleting()) else {
+            let metadata = metadata_of(&work);
+            let manifests = Work::new(&work).spec().manifests();
+            let first = manifests.iter().find(|one| needs_replacement(one));
+            let Some(first) = first.filter(|_| metadata.deletion_timestamp().is_none()) else {
                 continue;
             };
-            let [member, namespace, name] = parts_of_name(metadata.name);
+
+            let [member, namespace, name] = parts_of_name(metadata.name());
             let path = format!("/apis/{API_VERSION}/namespaces/{namespace}/propagationpolicies/{name}");
-            let takes_it = |other: &Share<'_>| other.name != member && other.state != "Excluded";
+            let takes_it = |other: ClusterShare<'_>| other.name() != member && other.state() != "Excluded";
             let (stays, state) = match self.client.find(&path).await? {
-                Some(policy) => (!Status::of(&policy)?.clusters.iter().any(takes_it), String::new()),
+                Some(policy) => (!policy_status(&policy)?.clusters().iter().any(takes_it), String::new()),
                 None => (
-                    metadata.labels.contains_key(RETAINS),
-                    format!(" (deleted; {})", metadata.annotation(RETAINS)),
+                    metadata.labels().contains_key(RETAINS),
+                    format!(
+                        " (deleted; {})",
+                        metadata.annotations().get(RETAINS).unwrap_or_default()
+                    ),
                 ),
             };
             found.extend(stays.then(|| format!("{} of the policy {namespace}/{name}{state}", object_id(first))));
@@ -354,14 +360,14 @@ impl Hub {
 
     async fn remove_account(&self, cluster: &Value, secret: &Value) -> Result<()> {
         let endpoint = Endpoint {
-            url: ClusterSpec::of(cluster)?.api_endpoint.to_owned(),
+            url: cluster_spec(cluster)?.api_endpoint().to_owned(),
             ca_pem: decoded(secret, "ca.crt")?,
             token: decoded(secret, "token")?,
             proxy: decoded(secret, "proxy")?,
             ..Endpoint::default()
         };
         // The role owns the account, the bindings and the roles in namespaces.
-        let role = rest::path(&objects::member_role(&self.id, &ClusterSpec::default()));
+        let role = rest::path(&objects::member_role(&self.id, ManagedClusterSpec::new(&Value::Null)));
         let member = Client::new(endpoint, self.client.timeout)?;
         member.delete(&role).await
     }

@@ -2,11 +2,14 @@
 //! `images/federation/src/main.rs` reads.
 use crate::{
     any_object::{METADATA, api_version_of, kind_of, metadata_of},
-    federation::view::ClusterSpec,
     kube_api::proxy,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use federation_model::{CLUSTER, NAMESPACE, RESOURCES, account_name, text, worker_name};
+use federation_model::{
+    CLUSTER, NAMESPACE, RESOURCES, account_name,
+    views::{ManagedCluster, ManagedClusterSpec},
+    worker_name,
+};
 use sampan_api::views::ObjectMeta;
 use serde_json::{Value, json};
 
@@ -85,7 +88,7 @@ pub fn worker_account(cluster: &Value) -> [Value; 5] {
 }
 
 /// Returns the rights of a hub in the whole of a member, by the spec of its ManagedCluster.
-pub fn member_role(hub_id: &str, spec: &ClusterSpec<'_>) -> Value {
+pub fn member_role(hub_id: &str, spec: ManagedClusterSpec<'_>) -> Value {
     let name = account_name(hub_id);
     let mut rules = vec![
         rule("", &["nodes"], &["list"]),
@@ -93,16 +96,16 @@ pub fn member_role(hub_id: &str, spec: &ClusterSpec<'_>) -> Value {
         // For `leave`.
         rule_for(RBAC, "clusterroles", &name, "delete"),
     ];
-    if spec.namespaces.is_empty() {
+    if spec.namespaces().is_empty() {
         rules.push(rule("", &["namespaces"], &["create"]));
         rules.extend(rules_for_objects(spec));
     }
     role("ClusterRole", json!({"name": name}), rules)
 }
 
-fn rules_for_objects(spec: &ClusterSpec<'_>) -> Vec<Value> {
+fn rules_for_objects(spec: ManagedClusterSpec<'_>) -> Vec<Value> {
     let mut rules = vec![rule("", &["pods"], &["list"])];
-    for resource in [&RESOURCES[..], &spec.allow[..]].concat() {
+    for resource in RESOURCES.into_iter().chain(spec.allow()) {
         let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
         rules.push(rule(group, &[plural], &["get", "create", "patch", "delete"]));
     }
@@ -110,7 +113,7 @@ fn rules_for_objects(spec: &ClusterSpec<'_>) -> Vec<Value> {
 }
 
 /// Returns the rights of a hub in one namespace of a member, as dependents of the stored [`member_role`].
-pub fn namespace_rights(owner: &Value, namespace: &str, spec: &ClusterSpec<'_>) -> [Value; 2] {
+pub fn namespace_rights(owner: &Value, namespace: &str, spec: ManagedClusterSpec<'_>) -> [Value; 2] {
     let name = metadata_of(owner).name();
     let role = role(
         "Role",
@@ -159,8 +162,9 @@ impl Worker<'_> {
         let name = ObjectMeta::new(&metadata).name();
         let labels = ObjectMeta::new(&metadata).labels().json();
 
-        let url = text(&cluster["spec"]["apiEndpoint"]);
-        let period = cluster["spec"]["periodSeconds"].to_string();
+        let spec = ManagedCluster::new(cluster).spec();
+        let url = spec.api_endpoint();
+        let period = spec.period_seconds().to_string();
         let variables = [
             ("MEMBER", metadata_of(cluster).name()),
             ("MEMBER_URL", url),
