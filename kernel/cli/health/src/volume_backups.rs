@@ -1,12 +1,11 @@
 //! The problems of the backups and restores of volumes, and the losses that need a restore.
 use super::Problem;
+use backup_model::views::{BackupScheduleStatus, VolumeRestoreStatus};
 use sampan_api::{
-    json::FieldValue,
     storage::{NO_DATA, NODE_LABEL},
     views::PersistentVolume,
 };
 use sampan_manifests::doc::AnyObject;
-use serde_json::Value;
 
 /// Returns the failure that the controller reports for a BackupSchedule, a BackupRepository or a VolumeRestore.
 pub fn failure(object: AnyObject<'_>) -> Option<Problem> {
@@ -15,12 +14,10 @@ pub fn failure(object: AnyObject<'_>) -> Option<Problem> {
     }
 
     let ready = object.condition("Ready");
-    let status = object.status();
+    let restore = VolumeRestoreStatus::new(object.status());
     match object.kind() {
         "BackupSchedule" | "BackupRepository" if ready.status() == "False" => Some(Problem::of_condition(ready)),
-        "VolumeRestore" if status["phase"] == "Failed" => {
-            Some(Problem::wrong("RestoreFailed", status["message"].text()))
-        }
+        "VolumeRestore" if restore.phase() == "Failed" => Some(Problem::wrong("RestoreFailed", restore.message())),
         _ => None,
     }
 }
@@ -33,19 +30,20 @@ pub fn overdue(object: AnyObject<'_>) -> Option<Problem> {
 
     let namespace = object.metadata().namespace();
     let name = object.metadata().name();
-    let (message, since) = match &object.status()["overdue"] {
-        _ if object.status().is_null() => (
-            format!("no controller has taken up the schedule: run `sampan volume backup now {name} -n {namespace}`"),
-            object.created(),
-        ),
-        Value::Null => return None,
-        overdue => (
-            format!(
-                "the claim {} lacks a backup that is due: see `sampan get volumebackups -n {namespace}` and `sampan plugin describe volume-backup`",
-                overdue["claimName"].text()
-            ),
-            overdue["time"].text(),
-        ),
+    let status = BackupScheduleStatus::new(object.status());
+    let overdue = status.overdue();
+    let (message, since) = if !status.is_set() {
+        let message =
+            format!("no controller has taken up the schedule: run `sampan volume backup now {name} -n {namespace}`");
+        (message, object.created())
+    } else if overdue.is_set() {
+        let message = format!(
+            "the claim {} lacks a backup that is due: see `sampan get volumebackups -n {namespace}` and `sampan plugin describe volume-backup`",
+            overdue.claim_name()
+        );
+        (message, overdue.time())
+    } else {
+        return None;
     };
     Some(Problem::new(super::Severity::Wrong, "BackupOverdue", &message, since))
 }

@@ -4,9 +4,12 @@
 use crate::{
     command, nodes,
     settings::Settings,
-    steps::{self, CLAIMS, Next, Progress, SNAPSHOT_CLASSES, SNAPSHOTS, Stays, Step, users, volume_of},
+    steps::{CLAIMS, Next, Progress, SNAPSHOT_CLASSES, SNAPSHOTS, Stays, Step, users, volume_of},
 };
-use backup_model::{LIVE, SCHEDULES};
+use backup_model::{
+    LIVE, SCHEDULES,
+    views::{VolumeBackupSpec, VolumeBackupStatus},
+};
 use sampan_sdk::{
     controller::{Object, Query},
     pod_model::well_known::{MOVE_TO, STORAGE_NODE},
@@ -16,27 +19,12 @@ use sampan_sdk::{
         VolumeSnapshotStatus,
     },
 };
-use serde::Deserialize;
 use std::collections::BTreeSet;
 
 const COMMAND: &str = "command";
 const SNAPSHOT: &str = "snapshot";
 pub const COPY: &str = "copy";
 pub const SAVE: &str = "save";
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Spec {
-    claim_name: String,
-    claim_uid: String,
-    pub schedule_name: String,
-}
-
-impl Spec {
-    pub fn of(backup: &Object) -> Result<Self, String> {
-        steps::spec(backup)
-    }
-}
 
 /// The claim of a backup, and what uses it.
 struct SourceClaim {
@@ -46,15 +34,15 @@ struct SourceClaim {
 }
 
 pub fn advance(step: &mut Step<'_>) -> Result<Progress, String> {
-    let spec = Spec::of(step.object)?;
+    let spec = VolumeBackupSpec::checked(step.object.spec()).map_err(|error| format!("spec: {error}"))?;
     let schedule = step
-        .get(SCHEDULES, &spec.schedule_name)
+        .get(SCHEDULES, spec.schedule_name())
         .ok_or("the schedule was deleted")?;
     let settings = Settings::of(&schedule, step.snapshot)?;
     if step.now_ms > step.object.created_ms() + settings.timeout_seconds * 1000 {
         return Err(format!("the timeout of {} s has passed", settings.timeout_seconds));
     }
-    let source = source(step, &spec)?;
+    let source = source(step, spec)?;
 
     match (step.name(), &settings.before) {
         ("", _) if source.volume.annotation(MOVE_TO).is_some() => Ok(Stays("waiting for the volume's move".to_owned())),
@@ -82,9 +70,9 @@ pub fn advance(step: &mut Step<'_>) -> Result<Progress, String> {
     }
 }
 
-fn source(step: &Step<'_>, spec: &Spec) -> Result<SourceClaim, String> {
-    let claim = step.get(CLAIMS, &spec.claim_name);
-    let claim = claim.filter(|claim| claim.uid() == spec.claim_uid && !claim.is_deleting());
+fn source(step: &Step<'_>, spec: VolumeBackupSpec<'_>) -> Result<SourceClaim, String> {
+    let claim = step.get(CLAIMS, spec.claim_name());
+    let claim = claim.filter(|claim| claim.uid() == spec.claim_uid() && !claim.is_deleting());
     let claim = claim.ok_or("the claim was deleted")?;
     if PersistentVolumeClaimSpec::new(claim.spec()).volume_mode() == "Block" {
         return Err("restic reads files, and the claim is a block device".to_owned());
@@ -155,13 +143,13 @@ pub fn choices(why: &str, namespace: &str, claim: &str) -> String {
 
 /// Returns how a backup was read, as the end of a sentence.
 pub fn manner(backup: &Object) -> String {
-    let status = backup.status();
+    let status = VolumeBackupStatus::new(backup.status());
     let source = match () {
-        () if status["fromSnapshot"] == true => " from a snapshot",
-        () if status["live"] == true => " from the files in use",
+        () if status.from_snapshot() => " from a snapshot",
+        () if status.live() => " from the files in use",
         () => " from a copy of one moment",
     };
-    let command = if status["commandSkipped"] == true {
+    let command = if status.command_skipped() {
         ", without the command, since no pod used the claim"
     } else {
         ""
@@ -229,8 +217,8 @@ fn await_restic(step: &mut Step<'_>, source: &SourceClaim) -> Result<Progress, S
     }
 
     // restic's pod would wait for ever on the node that the volume has left.
-    let status = step.object.status();
-    if source.volume.annotation(MOVE_TO).is_some() && status["runningStep"] != SAVE {
+    let status = VolumeBackupStatus::new(step.object.status());
+    if source.volume.annotation(MOVE_TO).is_some() && status.running_step() != SAVE {
         return Err("the volume has begun to move".to_owned());
     }
     Ok(Stays("waiting for the repository".to_owned()))

@@ -5,11 +5,14 @@ use crate::{
     settings::Settings,
     steps::{CLAIMS, set_ready},
 };
-use backup_model::{API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, delegating_spec};
+use backup_model::{
+    API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, delegating_spec,
+    views::{BackupScheduleSpec, BackupScheduleStatus},
+};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     serde_json::json,
-    views::ObjectMeta,
+    views::{AnyObject, ObjectMeta},
 };
 use std::collections::BTreeSet;
 
@@ -28,14 +31,15 @@ pub fn reconcile(object: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Resul
     };
     let is_covered = |namespace: &str| {
         let schedule = snapshot.get(&key_in(namespace));
-        schedule.is_some_and(|schedule| schedule.spec()["clusterSchedule"] == object.name())
+        schedule
+            .is_some_and(|schedule| BackupScheduleSpec::new(schedule.spec()).cluster_schedule() == Some(object.name()))
     };
 
     // The settings for one namespace go with the BackupSchedule there, which is created after them.
     if let Some(namespace) = &settings.namespace {
         if is_covered(namespace) {
             plan.patch_status(object, json!({"observedGeneration": object.generation()}));
-        } else if object.status()["observedGeneration"] == object.generation() {
+        } else if BackupScheduleStatus::new(object.status()).observed_generation() == Some(object.generation()) {
             plan.delete(object);
         }
         return Ok(plan);
@@ -86,13 +90,13 @@ pub fn create_schedule(key: &Key, snapshot: &dyn Snapshot) -> Plan {
 /// Passes a change of its ClusterBackupSchedule on to a BackupSchedule, which then starts a backup.
 pub fn update_schedule(schedule: &Object, snapshot: &dyn Snapshot) -> Plan {
     let mut plan = Plan::default();
-    let name = schedule.spec()["clusterSchedule"].as_str();
+    let name = BackupScheduleSpec::new(schedule.spec()).cluster_schedule();
     let Some(object) = name.and_then(|name| snapshot.get(&Key::new(CLUSTER_SCHEDULES, "", name))) else {
         return plan;
     };
     let mut patch = json!({"spec": delegating_spec(&object.json)});
-    if object.spec()["namespace"].is_null() {
-        patch["metadata"][ObjectMeta::OWNER_REFERENCES] = json!([object.controller_owner_ref()]);
+    if BackupScheduleSpec::new(object.spec()).namespace().is_none() {
+        patch[AnyObject::METADATA][ObjectMeta::OWNER_REFERENCES] = json!([object.controller_owner_ref()]);
     }
     plan.patch(schedule, patch);
     plan

@@ -3,13 +3,14 @@ use crate::{
     jobs::JOBS,
     placement,
     settings::{self, Settings},
-    steps::{self, CLAIMS, Done, Next, Progress, Stays, Step, VOLUMES, has_ended, text, users, volume_name, volume_of},
+    steps::{self, CLAIMS, Done, Next, Progress, Stays, Step, VOLUMES, has_ended, users, volume_name, volume_of},
 };
 use backup_model::{
     GROUP, NAMESPACE, PERMITS, REPOSITORIES, RESTORES,
     job::{self, Repository},
     memory::{Memory, TaskKind},
     permit, permit_name, repository_name,
+    views::VolumeRestoreStatus,
 };
 use sampan_sdk::{
     Value,
@@ -96,7 +97,7 @@ pub fn reconcile(restore: Option<&Object>, snapshot: &dyn Snapshot, now_ms: u64)
 fn advance(step: &mut Step<'_>) -> Result<Progress, String> {
     let mut spec: Spec = steps::spec(step.object)?;
     let claim = step.get(CLAIMS, &spec.claim_name);
-    let restored = text(&step.object.status()["volumeName"]);
+    let restored = VolumeRestoreStatus::new(step.object.status()).volume_name();
     if let Some(claim) = &claim
         && !["", restored].contains(&volume_name(claim))
         && claim.uid() != spec.replaces_uid

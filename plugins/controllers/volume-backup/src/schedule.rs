@@ -3,12 +3,13 @@ use crate::{
     backup::SAVE,
     cluster_schedule,
     settings::Settings,
-    steps::{CLAIMS, has_ended, set_ready, text},
+    steps::{CLAIMS, has_ended, set_ready},
 };
 use backup_model::{
     API_VERSION, BACKUPS, REPOSITORIES, derived_name,
     memory::{Memory, Saved, retry_delay_ms},
     repository_name,
+    views::{BackupScheduleStatus, VolumeBackupSpec, VolumeBackupStatus},
 };
 use cron_schedule::{Schedule, TimeZone};
 use sampan_sdk::{
@@ -32,7 +33,7 @@ const MAX_WAIT_MS: u64 = 60_000;
 /// The progress of a claim that is due, and has no VolumeBackup yet.
 const QUEUED: &str = "waiting for other backups";
 
-/// What the status has about one claim.
+/// What the status has about one claim. The commands read it through [`backup_model::views::ClaimRecord`].
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Record {
@@ -166,10 +167,10 @@ struct Round<'a> {
 impl Round<'_> {
     /// Follows the backups that run, and starts those that are due. Returns the new records.
     fn advance(&mut self, claims: &[Object], times: &Times) -> Result<Vec<Record>, String> {
-        let known: Vec<Record> = json_view::read(&self.schedule.status()["claims"]).unwrap_or_default();
+        let status = BackupScheduleStatus::new(self.schedule.status());
+        let known: Vec<Record> = json_view::read(status.claims().json()).unwrap_or_default();
         let mut known = BTreeMap::from_iter(known.into_iter().map(|record| (record.uid.clone(), record)));
-        let url = self.schedule.status()["url"].as_str();
-        if url.is_some_and(|url| url != self.settings.repository.url) {
+        if status.url().is_some_and(|url| url != self.settings.repository.url) {
             known
                 .values_mut()
                 .for_each(|record| (record.last_backup, record.last_backup_time) = Default::default());
@@ -188,7 +189,7 @@ impl Round<'_> {
             });
             let running = backups
                 .iter()
-                .position(|backup| backup.spec()["claimUid"] == claim.uid());
+                .position(|backup| VolumeBackupSpec::new(backup.spec()).claim_uid() == claim.uid());
             self.read_repository(&mut record, running.is_some());
             if let Some(at) = running {
                 self.follow(&backups.swap_remove(at), &mut record);
@@ -271,13 +272,13 @@ impl Round<'_> {
 
     /// Notes the progress or the result of a backup. The deletion of a backup takes its command, its snapshot and its copy along.
     fn follow(&mut self, backup: &Object, record: &mut Record) {
-        let status = backup.status();
-        let generation = backup.spec()["scheduleGeneration"].as_i64().unwrap_or(0);
-        let message = text(&status["message"]);
+        let spec = VolumeBackupSpec::new(backup.spec());
+        let status = VolumeBackupStatus::new(backup.status());
+        let generation = spec.schedule_generation();
+        let message = status.message();
         if !has_ended(backup) {
             // A backup with older settings may be stuck because of them. One that saves already is worth its end.
-            let is_saving =
-                status["runningStep"] == SAVE && backup.spec()["repositoryName"] == self.repository_key(record).name;
+            let is_saving = status.running_step() == SAVE && spec.repository_name() == self.repository_key(record).name;
             let lacks_repository = self.snapshot.get(&self.repository_key(record)).is_none();
             if lacks_repository || (generation != self.schedule.generation() && !is_saving) {
                 self.plan.delete(backup);
@@ -289,7 +290,7 @@ impl Round<'_> {
         }
 
         let has_failed = backup.phase() == "Failed";
-        let is_empty = !has_failed && status["backup"].is_null();
+        let is_empty = !has_failed && status.backup().is_null();
         record.attempt_time = time::format(backup.created_ms());
         record.attempt_end_time = time::format(self.now_ms);
         record.generation = generation;

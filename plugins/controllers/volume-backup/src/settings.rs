@@ -3,7 +3,7 @@
 //! Tenants can write the objects of their namespace. So all that decides what runs beside an administrator's login, such as the
 //! image and the URL, is read from the ClusterBackupSchedule each time.
 use crate::{command::Before, steps};
-use backup_model::{API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, job::Repository};
+use backup_model::{API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, job::Repository, views::BackupScheduleSpec};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
@@ -41,7 +41,7 @@ pub struct Settings {
 impl Settings {
     /// Returns the settings of a BackupSchedule.
     pub fn of(schedule: &Object, snapshot: &dyn Snapshot) -> Result<Self, String> {
-        let Some(name) = schedule.spec()["clusterSchedule"].as_str() else {
+        let Some(name) = BackupScheduleSpec::new(schedule.spec()).cluster_schedule() else {
             return Self::read(schedule, &schedule.key.namespace);
         };
         let settings = Self::of_cluster(name, &schedule.key.namespace, snapshot)?;

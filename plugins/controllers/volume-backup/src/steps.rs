@@ -3,13 +3,16 @@
 //! A step is recorded in a plan before the one that creates its objects. So if a quota or a policy refuses these, the step's time
 //! still runs, and the failure is reported.
 use crate::jobs::{self, CREATION_TIMEOUT_MS, JOBS, START_TIMEOUT_MS, TICK_MS};
-use backup_model::{POD_LABEL, derived_name};
+use backup_model::{
+    POD_LABEL, derived_name,
+    views::{StepStatus, VolumeBackupSpec},
+};
 use sampan_sdk::{
     Value,
     controller::{Condition, Key, Object, Plan, Query, Snapshot},
     serde_json::json,
     time,
-    views::{PersistentVolumeClaimSpec, PersistentVolumeSpec, PodSpec},
+    views::{AnyObject, PersistentVolumeClaimSpec, PersistentVolumeSpec, PodSpec},
 };
 
 pub const CLAIMS: &str = "persistentvolumeclaims";
@@ -79,11 +82,11 @@ impl<'a> Step<'a> {
 
     /// Returns the name of the current step; empty before the first.
     pub fn name(&self) -> &'a str {
-        text(&self.object.status()["step"])
+        StepStatus::new(self.object.status()).step()
     }
 
     fn elapsed_ms(&self) -> u64 {
-        let start_ms = time::parse(text(&self.object.status()["stepTime"]));
+        let start_ms = time::parse(StepStatus::new(self.object.status()).step_time());
         self.now_ms.saturating_sub(start_ms.unwrap_or(self.now_ms))
     }
 
@@ -99,11 +102,8 @@ impl<'a> Step<'a> {
 
     /// Creates an object that goes with `owner`, in the namespace of that.
     pub fn create(&mut self, owner: &Object, manifest: Value) -> Result<Progress, String> {
-        let what = format!(
-            "the {} {}",
-            text(&manifest["kind"]),
-            sampan_sdk::metadata_of(&manifest).name()
-        );
+        let created = AnyObject::new(&manifest);
+        let what = format!("the {} {}", created.kind(), created.metadata().name());
         if self.elapsed_ms() > CREATION_TIMEOUT_MS {
             return Err(jobs::refused(&what, &owner.key.namespace));
         }
@@ -144,7 +144,8 @@ impl<'a> Step<'a> {
 
 /// Returns the name of an object that belongs to a backup or a restore.
 pub fn child(parent: &Object, role: &str) -> String {
-    let base = text(&parent.spec()["claimName"]);
+    // Both kinds name their claim in the same field.
+    let base = VolumeBackupSpec::new(parent.spec()).claim_name();
     format!("{}-{role}", derived_name(base, parent.uid()))
 }
 
@@ -192,10 +193,6 @@ pub fn set_ready(object: &Object, problem: Option<(&str, String)>, usual: &str, 
 
 pub fn has_ended(object: &Object) -> bool {
     ["Succeeded", "Failed"].contains(&object.phase())
-}
-
-pub fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 /// Reads the spec of an object.

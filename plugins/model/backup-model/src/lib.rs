@@ -1,9 +1,10 @@
 //! The names and the Jobs on which `sampan volume backup`, `sampan volume restore` and the controller `volume-backup` agree.
-use object_views::ObjectMeta;
+use object_views::{ObjectMeta, metadata_of};
 
 pub mod job;
 pub mod memory;
 pub mod tags;
+pub mod views;
 
 pub const GROUP: &str = "backup.sampan";
 pub const API_VERSION: &str = "backup.sampan/v1";
@@ -49,9 +50,10 @@ pub fn permit_name(uid: &str) -> String {
 
 /// Returns the spec of the BackupSchedule that stands for a ClusterBackupSchedule in a namespace.
 pub fn delegating_spec(cluster_schedule: &serde_json::Value) -> serde_json::Value {
-    let metadata = &cluster_schedule["metadata"];
+    let metadata = metadata_of(cluster_schedule).json();
+    let times = views::BackupSchedule::new(cluster_schedule).spec().schedule();
     serde_json::json!({"clusterSchedule": metadata[ObjectMeta::NAME], "clusterGeneration": metadata[ObjectMeta::GENERATION],
-        "schedule": cluster_schedule["spec"]["schedule"]})
+        "schedule": times})
 }
 
 /// The part of a derived name that is taken from its base. With the rest it fits into the 63 bytes of a label.

@@ -1,4 +1,5 @@
 //! The status of a BackupRepository: the backups that should exist, and the work that runs or is due.
+use crate::views::BackupRepository;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -108,10 +109,11 @@ impl Memory {
     /// # Errors
     /// If a field has the wrong type.
     pub fn of(repository: &Value) -> Result<Self, serde_json::Error> {
-        if !repository["status"].is_null() {
-            return Memory::deserialize(&repository["status"]);
+        let repository = BackupRepository::new(repository);
+        if !repository.status().is_null() {
+            return Memory::deserialize(repository.status());
         }
-        let known = Option::deserialize(&repository["spec"]["knownBackups"])?;
+        let known = Option::deserialize(repository.spec().known_backups())?;
         Ok(Memory {
             backups: known.unwrap_or_default(),
             ..Memory::default()

@@ -8,26 +8,18 @@ mod turns;
 
 use crate::{
     settings::{self, Settings},
-    steps::{self, CLAIMS, set_ready},
+    steps::{CLAIMS, set_ready},
 };
-use backup_model::{LOST, SCHEDULES, memory::Memory};
+use backup_model::{LOST, SCHEDULES, memory::Memory, views::BackupRepositorySpec};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     serde_json::json,
 };
-use serde::Deserialize;
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Spec {
-    url: String,
-    claim_name: String,
-}
 
 /// One reconciliation of a BackupRepository.
 struct Owner<'a> {
     object: &'a Object,
-    spec: Spec,
+    spec: BackupRepositorySpec<'a>,
     claim: Option<Object>,
     /// The schedules of the namespace that have the repository's URL, by name.
     schedules: Vec<(String, Settings)>,
@@ -41,18 +33,18 @@ struct Owner<'a> {
 
 pub fn reconcile(object: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
     let namespace = &object.key.namespace;
-    let spec = steps::spec::<Spec>(object)?;
-    if !settings::is_name(&spec.claim_name) {
+    let spec = BackupRepositorySpec::checked(object.spec()).map_err(|error| format!("spec: {error}"))?;
+    if !settings::is_name(spec.claim_name()) {
         return Err("spec.claimName is no name of a claim".to_owned());
     }
     let schedules = snapshot.list(&Query::in_namespace(SCHEDULES, namespace).only(&["spec"]));
     let schedules = schedules.iter().filter_map(|schedule| {
         let settings = Settings::of(schedule, snapshot).ok()?;
-        (settings.repository.url == spec.url).then(|| (schedule.name().to_owned(), settings))
+        (settings.repository.url == spec.url()).then(|| (schedule.name().to_owned(), settings))
     });
     let mut owner = Owner {
         object,
-        claim: snapshot.get(&Key::new(CLAIMS, namespace, &spec.claim_name)),
+        claim: snapshot.get(&Key::new(CLAIMS, namespace, spec.claim_name())),
         schedules: schedules.collect(),
         spec,
         memory: Memory::of(&object.json).map_err(|error| format!("status: {error}"))?,
@@ -72,7 +64,7 @@ pub fn reconcile(object: &Object, snapshot: &dyn Snapshot, now_ms: u64) -> Resul
 impl Owner<'_> {
     /// Returns `NAMESPACE/CLAIM`.
     fn source(&self) -> String {
-        format!("{}/{}", self.object.key.namespace, self.spec.claim_name)
+        format!("{}/{}", self.object.key.namespace, self.spec.claim_name())
     }
 
     fn settings(&self, schedule: &str) -> Option<&Settings> {
@@ -104,14 +96,14 @@ impl Owner<'_> {
 
     fn problem(&self) -> Option<(&'static str, String)> {
         let Key { namespace, name, .. } = &self.object.key;
-        let claim = &self.spec.claim_name;
+        let claim = self.spec.claim_name();
         let check = &self.memory.check;
         let cleanup = &self.memory.cleanup;
         if let Some(loss) = &self.loss {
             let message = format!(
                 "claim {claim}: {loss}. Find out what deletes files at {}, and then run \
                  `sampan annotate backuprepository {name} -n {namespace} {LOST}-`",
-                self.spec.url
+                self.spec.url()
             );
             Some(("BackupsLost", message))
         } else if self.schedules.is_empty() || self.claim.is_none() {

@@ -5,6 +5,7 @@ use backup_model::{
     NAMESPACE, job,
     memory::{Task, TaskKind},
     tags,
+    views::{VolumeBackupSpec, VolumeBackupStatus},
 };
 use sampan_sdk::{Value, controller::Object, pod_model::well_known::MAX_PAUSE, serde_json::json};
 
@@ -35,13 +36,13 @@ impl Owner<'_> {
     }
 
     fn save_pod(&mut self, task: &Task, settings: &Settings, backup: &Object) -> Result<(Value, Value), String> {
-        let claim = self
-            .claim
-            .as_ref()
-            .filter(|claim| backup.spec()["claimUid"] == claim.uid());
+        let claim_uid = VolumeBackupSpec::new(backup.spec()).claim_uid();
+        let claim = self.claim.as_ref().filter(|claim| claim.uid() == claim_uid);
         let claim = claim.ok_or("the claim was deleted")?;
-        let is_live = backup.status()["live"] == true;
-        let is_snapshot = backup.status()["fromSnapshot"] == true;
+
+        let status = VolumeBackupStatus::new(backup.status());
+        let is_live = status.live();
+        let is_snapshot = status.from_snapshot();
         let is_copy = !is_live && !is_snapshot;
 
         let schedule = format!("{}{}", tags::SCHEDULE, task.schedule);
@@ -67,8 +68,7 @@ impl Owner<'_> {
         }
         job::mount(&mut pod, &name, true);
 
-        let uid = claim.uid().to_owned();
-        self.set_save_variables(&mut pod, task, settings, backup, &uid);
+        self.set_save_variables(&mut pod, task, settings, backup, claim_uid);
 
         let max_pause = is_copy.then(|| settings.max_pause_seconds.to_string());
         Ok((pod, json!({MAX_PAUSE: max_pause})))

@@ -1,7 +1,10 @@
 //! Notes the result of a repository's task: in its memory, in the VolumeBackup, and on the claim.
 use super::{Owner, report::Report};
 use crate::backup;
-use backup_model::memory::{MAX_REMEMBERED, Saved, Task, TaskKind, Upkeep, retry_delay_ms};
+use backup_model::{
+    memory::{MAX_REMEMBERED, Saved, Task, TaskKind, Upkeep, retry_delay_ms},
+    views::{VolumeBackupSpec, VolumeBackupStatus},
+};
 use sampan_sdk::{
     controller::Object,
     pod_model::well_known::{LAST_BACKUP, NO_MOMENT},
@@ -89,8 +92,9 @@ impl Owner<'_> {
             self.memory.attempt.clear();
         }
 
+        let claim_uid = VolumeBackupSpec::new(backup.spec()).claim_uid();
         let earlier = self.memory.backups.iter_mut();
-        for saved in earlier.filter(|saved| backup.spec()["claimUid"] == saved.claim_uid) {
+        for saved in earlier.filter(|saved| saved.claim_uid == claim_uid) {
             saved.is_emptied = true;
         }
     }
@@ -101,7 +105,7 @@ impl Owner<'_> {
             .split_once(NO_MOMENT)
             .and_then(|(_, rest)| rest.split_once("\": "));
         match details {
-            Some((_, why)) => backup::choices(why, &self.object.key.namespace, &self.spec.claim_name),
+            Some((_, why)) => backup::choices(why, &self.object.key.namespace, self.spec.claim_name()),
             None => cause,
         }
     }
@@ -111,8 +115,8 @@ impl Owner<'_> {
         let saved = Saved {
             time: time::format(backup.created_ms()),
             schedule: task.schedule.clone(),
-            claim_uid: backup.spec()["claimUid"].as_str().unwrap_or_default().to_owned(),
-            is_live: backup.status()["live"] == true,
+            claim_uid: VolumeBackupSpec::new(backup.spec()).claim_uid().to_owned(),
+            is_live: VolumeBackupStatus::new(backup.status()).live(),
             ..saved
         };
         let mut message = format!("saved as {}{}", saved.id, backup::manner(backup));

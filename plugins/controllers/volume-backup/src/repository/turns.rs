@@ -1,7 +1,7 @@
 //! Chooses a repository's next task, and follows its Job. No task starts while a pod of an earlier one runs.
 use super::{Owner, report::Report};
 use crate::{
-    backup::{self, SAVE},
+    backup::SAVE,
     jobs::{self, CREATION_TIMEOUT_MS, JOBS, Outcome, TICK_MS},
     nodes,
     steps::has_ended,
@@ -9,6 +9,7 @@ use crate::{
 use backup_model::{
     BACKUPS, NAMESPACE, REPOSITORIES, RESTORES, derived_name,
     memory::{Memory, Stage, Task, TaskKind, Upkeep},
+    views::{VolumeBackupSpec, VolumeBackupStatus},
 };
 use sampan_sdk::{
     controller::{Key, Object, Query},
@@ -53,17 +54,18 @@ impl Owner<'_> {
         let own = Query::in_namespace(BACKUPS, &self.object.key.namespace)
             .with_field("spec.repositoryName", self.object.name());
         let mut waiting = self.snapshot.list(&own);
-        waiting.retain(|backup| backup.status()["step"] == SAVE && !has_ended(backup) && !self.has_written(backup));
+        let awaits_save = |backup: &Object| VolumeBackupStatus::new(backup.status()).step() == SAVE;
+        waiting.retain(|backup| awaits_save(backup) && !has_ended(backup) && !self.has_written(backup));
         waiting.sort_by_key(Object::created_ms);
 
         waiting.iter().find_map(|backup| {
-            let spec = backup::Spec::of(backup).ok()?;
+            let schedule = VolumeBackupSpec::checked(backup.spec()).ok()?.schedule_name();
             Some(Task {
                 kind: TaskKind::Save,
-                namespace: self.settings(&spec.schedule_name)?.home.clone(),
-                schedule: spec.schedule_name,
+                namespace: self.settings(schedule)?.home.clone(),
+                schedule: schedule.to_owned(),
                 backup: backup.name().to_owned(),
-                node: backup.status()["nodeName"].as_str().unwrap_or_default().to_owned(),
+                node: VolumeBackupStatus::new(backup.status()).node_name().to_owned(),
                 ..Task::default()
             })
         })
@@ -162,7 +164,7 @@ impl Owner<'_> {
         let distinction = format!("{} {}", self.object.uid(), self.memory.tasks);
         format!(
             "{}-{}",
-            derived_name(&self.spec.claim_name, &distinction),
+            derived_name(self.spec.claim_name(), &distinction),
             step_of(kind)
         )
     }

@@ -6,7 +6,7 @@ mod tenants;
 use crate::{
     VolumeBackup,
     jobs::JOBS,
-    steps::{CLAIMS, SNAPSHOT_CLASSES, SNAPSHOTS, VOLUMES, text},
+    steps::{CLAIMS, SNAPSHOT_CLASSES, SNAPSHOTS, VOLUMES},
 };
 use backup_model::{API_VERSION, BACKUPS, CLUSTER_SCHEDULES, NAMESPACE, REPOSITORIES, RESTORES, SCHEDULES};
 use sampan_sdk::{
@@ -17,6 +17,10 @@ use sampan_sdk::{
 };
 
 const MINUTE: u64 = 60_000;
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
 
 /// Returns the namespace that the tests use for a resource.
 fn namespace_of(resource: &str) -> &'static str {

@@ -5,9 +5,12 @@ use super::{
 };
 use crate::any_object::metadata_of;
 use anyhow::{Context, Result, bail, ensure};
-use backup_model::{CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, derived_name};
+use backup_model::{
+    CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, derived_name,
+    views::{BackupSchedule, ClaimRecord, RepositorySettings},
+};
 use sampan_api::Key;
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Session, failure};
 use serde_json::{Value, json};
@@ -73,13 +76,14 @@ impl Access {
         session: &Session,
     ) -> Result<Self> {
         let schedule = schedule_of(claim, flags.of_schedule.as_deref(), is_administrator, session).await?;
+        let spec = BackupSchedule::new(&schedule.value).spec();
         let name = if schedule.namespace().is_empty() {
             schedule.name()
         } else {
-            schedule.text("/spec/clusterSchedule")
+            spec.cluster_schedule().unwrap_or_default()
         };
         if name.is_empty() {
-            let repository = flags.with_overrides(schedule.at("/spec/repository").clone());
+            let repository = flags.with_overrides(spec.repository().json().clone());
             return Ok(Access {
                 repository,
                 home: session.namespace.clone(),
@@ -88,10 +92,11 @@ impl Access {
         }
 
         let repository = if is_administrator {
-            session
-                .get(&Key::new(CLUSTER_SCHEDULES, "", name))
-                .await?
-                .at("/spec/repository")
+            let of_cluster = session.get(&Key::new(CLUSTER_SCHEDULES, "", name)).await?;
+            BackupSchedule::new(&of_cluster.value)
+                .spec()
+                .repository()
+                .json()
                 .clone()
         } else {
             json!({"url": url_of(&schedule)})
@@ -105,6 +110,10 @@ impl Access {
         })
     }
 
+    pub fn settings(&self) -> RepositorySettings<'_> {
+        RepositorySettings::new(&self.repository)
+    }
+
     /// Returns the fields by which a VolumeRestore has this access.
     pub fn fields(&self) -> Value {
         match &self.cluster_schedule {
@@ -115,10 +124,13 @@ impl Access {
 }
 
 fn url_of(schedule: &Doc) -> &str {
-    schedule
-        .at("/status/url")
-        .as_str()
-        .unwrap_or(schedule.text("/spec/repository/url"))
+    let schedule = BackupSchedule::new(&schedule.value);
+    schedule.status().url().unwrap_or(schedule.spec().repository().url())
+}
+
+fn record_of<'a>(claim: &str, schedule: &'a Doc) -> Option<ClaimRecord<'a>> {
+    let records = BackupSchedule::new(&schedule.value).status().claims();
+    records.iter().find(|record| record.name() == claim)
 }
 
 /// Returns a BackupSchedule of the claim or of its namespace, or else a ClusterBackupSchedule for all namespaces.
@@ -128,27 +140,18 @@ async fn schedule_of(claim: &str, wanted: Option<&str>, is_administrator: bool, 
     let is_wanted = |schedule: &Doc| wanted.is_none_or(|name| schedule.name() == name);
     all.retain(is_wanted);
     let covers = |schedule: &Doc| {
-        list(&schedule.value, "/status/claims")
-            .iter()
-            .any(|record| record["name"] == claim)
-            || list(&schedule.value, "/spec/claimNames")
-                .iter()
-                .any(|name| name == claim)
+        let named = BackupSchedule::new(&schedule.value).spec().claim_names();
+        record_of(claim, schedule).is_some() || named.contains(claim)
     };
     if all.iter().any(covers) {
         all.retain(covers);
     }
     if all.is_empty() && is_administrator {
         all = controller::list(CLUSTER_SCHEDULES, "", session).await?;
-        all.retain(|schedule| schedule.at("/spec/namespace").is_null() && is_wanted(schedule));
+        all.retain(|schedule| BackupSchedule::new(&schedule.value).spec().namespace().is_none() && is_wanted(schedule));
     }
 
-    let last_time = |schedule: &&Doc| {
-        let mut records = list(&schedule.value, "/status/claims").iter();
-        records
-            .find(|record| record["name"] == claim)
-            .map(|record| text(record, "/lastBackupTime").to_owned())
-    };
+    let last_time = |schedule: &&Doc| record_of(claim, schedule).map(|record| record.last_backup_time().to_owned());
     let Some(latest) = all.iter().max_by_key(last_time) else {
         match wanted {
             Some(name) => {
@@ -180,7 +183,7 @@ pub async fn check_namespace(name: &str, repository: &Value, session: &Session) 
         .get("pod-security.kubernetes.io/enforce");
     let is_restricted = level == Some("restricted");
     ensure!(
-        !is_restricted || repository.is_null() || repository["runAsUser"].is_number(),
+        !is_restricted || repository.is_null() || RepositorySettings::new(repository).run_as_user().is_some(),
         "the namespace {name} admits no pod that runs as root: name the owner of the files with --user"
     );
     Ok(())

@@ -14,6 +14,7 @@ use backup_model::{
     job::{self, Repository, State},
     memory::Memory,
     repository_name, tags,
+    views::BackupRepository,
 };
 use clap::Args;
 use sampan_api::{
@@ -21,10 +22,7 @@ use sampan_api::{
     rpc::{LogsRequest, Selection},
     views::{JobSpec, ObjectMeta},
 };
-use sampan_manifests::{
-    doc::{Doc, text},
-    json::pretty,
-};
+use sampan_manifests::{doc::Doc, json::pretty};
 use sampan_output::{Table, formats::Format, terminal};
 use sampan_printers::Moment;
 use sampan_session::Session;
@@ -173,7 +171,7 @@ pub async fn backups(source: &SourceClaim, access: &Access, session: &Session) -
 }
 
 async fn memory(source: &SourceClaim, access: &Access, session: &Session) -> Result<Memory> {
-    let name = repository_name(text(&access.repository, "/url"), &source.claim);
+    let name = repository_name(access.settings().url(), &source.claim);
     let repository = session.find(&Key::new(REPOSITORIES, &source.namespace, &name)).await?;
     let repository = repository.with_context(|| {
         format!(
@@ -192,8 +190,9 @@ pub async fn has_hidden_backups(source: &SourceClaim, access: &Access, session: 
 /// Returns the URL of each BackupRepository of a claim, with the backups that it remembers.
 pub async fn remembered_by_repository(source: &SourceClaim, session: &Session) -> Result<Vec<(String, Vec<Backup>)>> {
     let all = controller::list(REPOSITORIES, &source.namespace, session).await?;
-    let own = all.iter().filter(|one| one.text("/spec/claimName") == source.claim);
-    own.map(|one| Ok((one.text("/spec/url").to_owned(), remembered(&Memory::of(&one.value)?))))
+    let repositories = all.iter().map(|one| BackupRepository::new(&one.value));
+    let own = repositories.filter(|one| one.spec().claim_name() == source.claim);
+    own.map(|one| Ok((one.spec().url().to_owned(), remembered(&Memory::of(one.json())?))))
         .collect()
 }
 

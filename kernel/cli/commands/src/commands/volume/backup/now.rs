@@ -2,10 +2,13 @@
 use super::controller::{self, Waiting};
 use crate::any_object::metadata_of;
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use backup_model::{REPOSITORIES, SCHEDULES};
+use backup_model::{
+    REPOSITORIES, SCHEDULES,
+    views::{BackupRepository, BackupSchedule, ClaimRecord},
+};
 use clap::Args;
 use sampan_api::views::Condition;
-use sampan_manifests::doc::{Doc, list, number, text};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::json;
@@ -72,31 +75,24 @@ async fn wait(written: &Doc, session: &Session) -> Result<Doc> {
     let generation = metadata_of(&written.value).generation();
     let namespace = written.namespace();
     let mut waiting = Waiting::new("waiting for the backups; they go on if you interrupt this command");
-    let mut done = Vec::new();
+    let mut done: Vec<String> = Vec::new();
     loop {
         let schedule = session.get(&written.key()).await?;
-        let records = list(&schedule.value, "/status/claims");
+        let records = BackupSchedule::new(&schedule.value).status().claims();
         // The next backup of a claim may begin before the others have ended.
-        let is_idle = |record: &&serde_json::Value| {
-            number(record, "/generation") >= generation && text(record, "/progress").is_empty()
-        };
-        done.extend(
-            records
-                .iter()
-                .filter(is_idle)
-                .map(|record| text(record, "/uid").to_owned()),
-        );
+        let is_idle = |record: &ClaimRecord<'_>| record.generation() >= generation && record.progress().is_empty();
+        done.extend(records.iter().filter(is_idle).map(|record| record.uid().to_owned()));
         done.sort();
         done.dedup();
 
         let ready = Condition::new(schedule.condition("Ready"));
-        let message = match records
+        let pending = records
             .iter()
-            .find(|record| !done.iter().any(|uid| text(record, "/uid") == uid))
-        {
+            .find(|record| !done.iter().any(|uid| record.uid() == uid));
+        let message = match pending {
             _ if ready.observed_generation() < generation => String::new(),
             _ if ready.reason() == "InvalidSchedule" => return Ok(schedule),
-            Some(record) => format!("{namespace}/{}: {}", text(record, "/name"), text(record, "/progress")),
+            Some(record) => format!("{namespace}/{}: {}", record.name(), record.progress()),
             None => return Ok(schedule),
         };
         waiting.pause(&message).await;
@@ -104,17 +100,18 @@ async fn wait(written: &Doc, session: &Session) -> Result<Doc> {
 }
 
 async fn report(schedule: &Doc, session: &Session) -> Result<()> {
-    let records = list(&schedule.value, "/status/claims");
+    let status = BackupSchedule::new(&schedule.value).status();
+    let records = status.claims();
     let namespace = schedule.namespace();
     for record in records {
         println!(
             "{namespace}/{}: {}",
-            text(record, "/name"),
-            terminal::printable(text(record, "/message"))
+            record.name(),
+            terminal::printable(record.message())
         );
     }
 
-    let failed = records.iter().filter(|record| number(record, "/failures") > 0).count();
+    let failed = records.iter().filter(|record| record.failures() > 0).count();
     ensure!(
         failed == 0,
         "{failed} of {} backups in {namespace} have failed: the schedule stays, and tries again",
@@ -128,10 +125,8 @@ async fn report(schedule: &Doc, session: &Session) -> Result<()> {
 
     let repositories = controller::list(REPOSITORIES, namespace, session).await?;
     let is_own = |repository: &&Doc| {
-        repository.at("/spec/url") == schedule.at("/status/url")
-            && records
-                .iter()
-                .any(|record| record["name"] == *repository.at("/spec/claimName"))
+        let spec = BackupRepository::new(&repository.value).spec();
+        status.url() == Some(spec.url()) && records.iter().any(|record| record.name() == spec.claim_name())
     };
     let mut errors = ErrorTracker::default();
     for ready in repositories

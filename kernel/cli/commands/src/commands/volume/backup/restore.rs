@@ -11,7 +11,10 @@ use crate::{
     commands::delete::in_background,
 };
 use anyhow::{Result, bail, ensure};
-use backup_model::{API_VERSION, POD_LABEL, RESTORES, permit, tags};
+use backup_model::{
+    API_VERSION, POD_LABEL, RESTORES, permit, tags,
+    views::{VolumeRestore, VolumeRestoreSpec},
+};
 use clap::Args;
 use sampan_api::{
     Key,
@@ -19,7 +22,7 @@ use sampan_api::{
     storage::{self, PodClaim},
     views::{List, ObjectMeta, PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod, VolumeResourceRequirements},
 };
-use sampan_manifests::doc::{Doc, text};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::Moment;
 use sampan_session::{Session, failure};
@@ -140,10 +143,10 @@ pub(super) async fn running(args: &RestoreArgs, session: &Session) -> Result<Opt
     else {
         return Ok(None);
     };
-    let is_same = running.text("/spec/source") == args.source(session)?.path()
-        && running
-            .text("/spec/backup")
-            .starts_with(args.backup.as_deref().unwrap_or_default());
+
+    let spec = VolumeRestore::new(&running.value).spec();
+    let is_same = spec.source() == args.source(session)?.path()
+        && spec.backup().starts_with(args.backup.as_deref().unwrap_or_default());
     ensure!(
         is_same,
         "another restore into {name} runs: wait for it, or `sampan delete volumerestore {name} -n {namespace}`"
@@ -165,7 +168,7 @@ pub(super) async fn prepare(args: &RestoreArgs, session: &Session) -> Result<Pre
     let backup = chosen_backup(claim.as_ref(), &source, &access, args, session).await?;
 
     let root = tags::value(&backup.tags, tags::ROOT);
-    if let Some(root) = root.filter(|root| !root.starts_with("0:") && access.repository["runAsUser"].is_number()) {
+    if let Some(root) = root.filter(|root| !root.starts_with("0:") && access.settings().run_as_user().is_some()) {
         let root = terminal::printable(root);
         terminal::warn(&format!(
             "only root can give the top directory its owner and mode {root}: it is as in a new volume"
@@ -239,7 +242,7 @@ async fn check_unasked(
     let typed = args.typed(session);
     if args.lost_node.is_none() && args.repository.repository.is_none() {
         for (url, remembered) in listing::remembered_by_repository(source, session).await? {
-            if url == text(&access.repository, "/url") {
+            if url == access.settings().url() {
                 check_latest(backups, &remembered, &typed)?;
             } else if args.repository.of_schedule.is_none() {
                 check_other(&remembered, &typed)?;
@@ -269,7 +272,7 @@ pub(super) async fn carry_out(prepared: Prepared, args: &RestoreArgs, session: &
         session.delete(in_background(&earlier)).await?;
     }
 
-    let needs_permit = spec["hasPermit"] == true;
+    let needs_permit = VolumeRestoreSpec::new(&spec).has_permit();
     let manifest =
         json!({"apiVersion": API_VERSION, "kind": "VolumeRestore", "metadata": {"name": name}, "spec": spec});
     let restore =
@@ -290,7 +293,10 @@ pub(super) async fn carry_out(prepared: Prepared, args: &RestoreArgs, session: &
 }
 
 fn has_ended(restore: &Doc) -> bool {
-    ["Succeeded", "Failed"].contains(&restore.text("/status/phase"))
+    matches!(
+        VolumeRestore::new(&restore.value).status().phase(),
+        "Succeeded" | "Failed"
+    )
 }
 
 /// Checks that an existing claim may get the restored volume.
@@ -420,13 +426,16 @@ pub(super) async fn follow(restore: &Doc, args: &RestoreArgs, session: &Session)
         if has_ended(&current) {
             break current;
         }
-        waiting.pause(current.text("/status/message")).await;
+        waiting
+            .pause(VolumeRestore::new(&current.value).status().message())
+            .await;
     };
     drop(waiting);
 
     let name = ended.name();
-    let message = terminal::printable(ended.text("/status/message"));
-    if ended.text("/status/phase") != "Succeeded" {
+    let status = VolumeRestore::new(&ended.value).status();
+    let message = terminal::printable(status.message());
+    if status.phase() != "Succeeded" {
         let claim = session
             .find(&Key::new(storage::CLAIMS, ended.namespace(), name))
             .await?;
@@ -450,17 +459,13 @@ pub(super) async fn follow(restore: &Doc, args: &RestoreArgs, session: &Session)
 
     session.delete(in_background(&ended)).await?;
     println!("persistentvolumeclaim/{name} {message}");
-    let owners = terminal::printable(ended.text("/status/changedOwners"));
+    let owners = terminal::printable(status.changed_owners());
     if !owners.is_empty() {
         terminal::warn(&format!(
             "the files of {owners} now have the owner and group of --user. An administrator's restore with --repository keeps them"
         ));
     }
-    if let Some(volume) = ended
-        .at("/status/previousVolumeName")
-        .as_str()
-        .filter(|_| args.lost_node.is_none())
-    {
+    if let Some(volume) = status.previous_volume_name().filter(|_| args.lost_node.is_none()) {
         println!(
             "Its previous volume is kept. To erase that: sampan patch pv {volume} -p '{{\"spec\": {{\"persistentVolumeReclaimPolicy\": \"Delete\"}}}}'"
         );

@@ -9,7 +9,10 @@ use crate::{
     commands::{delete::in_background, write_args::word},
 };
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use backup_model::{API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, delegating_spec};
+use backup_model::{
+    API_VERSION, CLUSTER_SCHEDULES, NAMESPACE, SCHEDULES, delegating_spec,
+    views::{BackupSchedule, BackupScheduleSpec},
+};
 use clap::{ArgGroup, Args, ValueEnum, value_parser};
 use cron_schedule::{Schedule, TimeZone};
 use sampan_api::{
@@ -18,7 +21,7 @@ use sampan_api::{
     storage,
     views::{ObjectMeta, Secret},
 };
-use sampan_manifests::doc::{Doc, list, text};
+use sampan_manifests::doc::Doc;
 use sampan_printers::age;
 use sampan_session::{Session, WriteOptions};
 use serde_json::{Value, json};
@@ -228,6 +231,10 @@ fn manifest(kind: &str, namespace: &str, name: &str, spec: Value) -> Value {
     manifest
 }
 
+fn spec_of(schedule: &Doc) -> BackupScheduleSpec<'_> {
+    BackupSchedule::new(&schedule.value).spec()
+}
+
 /// Returns the name of the Secret of a schedule that has its own.
 fn secret_name(schedule: &str) -> String {
     format!("backup-{schedule}")
@@ -255,14 +262,10 @@ pub async fn set(args: &ScheduleArgs, session: &Session) -> Result<()> {
     controller::install(session).await?;
     let settings = write_with_secret(&settings, &secret, session).await?;
     let schedules = if settings.namespace().is_empty() {
-        let earlier = Vec::from_iter(existing.iter().filter(|schedule| schedule.name() == name));
-        let has_url = |schedule: &&&Doc| schedule.at("/spec/repository/url") == settings.at("/spec/repository/url");
-        namespaces.extend(
-            earlier
-                .iter()
-                .filter(has_url)
-                .map(|schedule| schedule.namespace().to_owned()),
-        );
+        let url = spec_of(&settings).repository().url();
+        let is_earlier = |schedule: &&Doc| schedule.name() == name && spec_of(schedule).repository().url() == url;
+        let earlier = existing.iter().filter(is_earlier);
+        namespaces.extend(earlier.map(|schedule| schedule.namespace().to_owned()));
         delegate(&settings, name, &namespaces, session).await?
     } else {
         vec![settings]
@@ -287,12 +290,12 @@ async fn write_with_secret(manifest: &Value, secret: &Value, session: &Session) 
     let object = written.object.context("the server has returned no schedule")?;
     controller::adopt_secret(&object, &key, session).await?;
 
-    let name = object.at("/spec/scheduleName").as_str();
-    let name = name.map_or_else(
+    let spec = spec_of(&object);
+    let name = spec.schedule_name().map_or_else(
         || object.full_name(),
         |name| format!("backupschedule.{}/{name}", backup_model::GROUP),
     );
-    let namespace = [object.namespace(), object.text("/spec/namespace")].concat();
+    let namespace = [object.namespace(), spec.namespace().unwrap_or_default()].concat();
     let place = if namespace.is_empty() {
         "all namespaces"
     } else {
@@ -349,7 +352,7 @@ async fn check_name(
         return Ok(());
     };
 
-    let owner = earlier.text("/spec/clusterSchedule");
+    let owner = spec_of(earlier).cluster_schedule().unwrap_or_default();
     ensure!(
         args.all_namespaces
             || owner.is_empty()
@@ -361,37 +364,36 @@ async fn check_name(
 
 /// Checks that the new key opens the backups that schedules have saved at the same URL, as far as the user can read their keys.
 async fn check_key(settings: &Value, secret: &Value, existing: &[Doc], session: &Session) -> Result<()> {
-    let url = &settings["spec"]["repository"]["url"];
+    let url = BackupSchedule::new(settings).spec().repository().url();
 
     // A key that fails at a repository may be the mistake that the user corrects.
     let has_wrong_key = |schedule: &Doc| {
-        let mut records = list(&schedule.value, "/status/claims").iter();
-        schedule.at("/status/url") == url && records.any(|record| text(record, "/message").contains("wrong password"))
+        let status = BackupSchedule::new(&schedule.value).status();
+        let mut records = status.claims().iter();
+        status.url() == Some(url) && records.any(|record| record.message().contains("wrong password"))
     };
     if existing.iter().any(has_wrong_key) {
         return Ok(());
     }
 
     let has_saved = |schedule: &&Doc| {
-        list(&schedule.value, "/status/claims")
-            .iter()
-            .any(|record| !text(record, "/lastBackup").is_empty())
+        let records = BackupSchedule::new(&schedule.value).status().claims();
+        records.iter().any(|record| !record.last_backup().is_empty())
     };
     for schedule in existing.iter().filter(has_saved) {
         let namespace = schedule.namespace();
         let name = schedule.name();
-        let (holder, home) = match schedule.text("/spec/clusterSchedule") {
+        let (holder, home) = match spec_of(schedule).cluster_schedule().unwrap_or_default() {
             "" => (Some(schedule.clone()), namespace),
             _ if kind_of(settings) == "BackupSchedule" => continue,
             owner => (session.find(&Key::new(CLUSTER_SCHEDULES, "", owner)).await?, NAMESPACE),
         };
-        let Some(holder) = holder.filter(|holder| holder.at("/spec/repository/url") == url) else {
+        let Some(holder) = holder.filter(|holder| spec_of(holder).repository().url() == url) else {
             continue;
         };
 
-        let stored = session
-            .find(&Key::new("secrets", home, holder.text("/spec/repository/secretName")))
-            .await?;
+        let key = Key::new("secrets", home, spec_of(&holder).repository().secret_name());
+        let stored = session.find(&key).await?;
         ensure!(
             stored.is_none_or(|stored| password_in(&stored.value, namespace) == password_in(secret, namespace)),
             "the backups of {namespace}/{name} are encrypted with another key: give that key, or another --repository"
