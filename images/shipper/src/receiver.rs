@@ -173,9 +173,9 @@ fn bulk(items: &[Item], body: &[u8], counts: &mut Counts) -> Option<Outcome> {
     let response: Value = serde_json::from_slice(body).ok()?;
     let results = response["items"].as_array().filter(|all| all.len() == items.len())?;
     for (item, result) in items.iter().zip(results) {
-        let status = result["create"]["status"].as_u64();
-        let error = &result["create"]["error"];
-        let reason = error["reason"].as_str().unwrap_or_default();
+        let result = &result["create"];
+        let status = result["status"].as_u64();
+        let reason = result["error"]["reason"].as_str().unwrap_or_default();
         match status {
             Some(200..=299) => counts.sent += 1,
             Some(409) => counts.duplicate += 1,
@@ -198,7 +198,7 @@ fn bulk(items: &[Item], body: &[u8], counts: &mut Counts) -> Option<Outcome> {
             _ => outcome.again.push(item.clone()),
         }
         if outcome.problem.is_none() && !matches!(status, Some(200..=299 | 409)) {
-            outcome.problem = Some(result["create"].to_string().chars().take(300).collect());
+            outcome.problem = Some(result.to_string().chars().take(300).collect());
         }
     }
     Some(outcome)
