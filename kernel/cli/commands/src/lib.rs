@@ -13,7 +13,6 @@ pub mod commands;
 mod dockerfile;
 mod embedded_controller;
 mod federation;
-mod gateway_api;
 mod import;
 mod kube_api;
 mod object_names;

@@ -9,32 +9,9 @@ use futures::TryStreamExt;
 use http::{HeaderName, HeaderValue, Request, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use sampan_api::{
-    ApiError, rpc,
-    views::{self, List},
-};
+use sampan_api::{ApiError, rpc, views::APIResourceList};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, io};
-
-views::declare! {
-    /// The discovery document of one group version.
-    ApiResourceList {
-        resources: List<'a, ApiResource<'a>>;
-    }
-
-    /// A resource, or a subresource if its name has a slash.
-    ApiResource {
-        name: &'a str;
-        singular_name: &'a str = "singularName";
-        namespaced: bool;
-        group: &'a str;
-        version: &'a str;
-        kind: &'a str;
-        verbs: List<'a, &'a str>;
-        short_names: List<'a, &'a str> = "shortNames";
-        categories: List<'a, &'a str>;
-    }
-}
 
 /// Returns true if an extension server answers for a group version.
 pub async fn has_server(api: &Backend, api_version: &str) -> Result<bool, Failure> {
@@ -96,7 +73,7 @@ pub fn aggregated(version: &str, service: &rpc::ApiService) -> Value {
 
     // Only typed values are passed on: one of a wrong type would make the whole document unreadable for clients.
     let mut resources: BTreeMap<&str, Value> = BTreeMap::new();
-    for entry in ApiResourceList::new(&list).resources() {
+    for entry in APIResourceList::new(&list).resources() {
         let name = entry.name();
         let (plural, subresource) = name.split_once('/').unwrap_or((name, ""));
         let kind = json!({"group": entry.group(), "version": entry.version(), "kind": entry.kind()});

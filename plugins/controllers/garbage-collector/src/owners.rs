@@ -4,7 +4,7 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Snapshot},
     serde_json::json,
-    views::{List, OwnerReference},
+    views::{APIResourceList, OwnerReference},
 };
 use std::collections::BTreeMap;
 
@@ -99,24 +99,11 @@ pub fn states<'a>(object: &'a Object, snapshot: &dyn Snapshot) -> Vec<(OwnerRefe
     object.metadata().owner_references().iter().map(state_of).collect()
 }
 
-sampan_sdk::views::declare! {
-    /// A discovery document.
-    ApiResourceList {
-        resources: List<'a, ApiResource<'a>>;
-    }
-
-    ApiResource {
-        kind: Option<&'a str>;
-        name: Option<&'a str>;
-        namespaced: bool;
-    }
-}
-
 /// Returns the resource of an owner, and whether it is namespaced; `None` if the document does not have its kind.
 fn kind_of(owner: OwnerReference<'_>, document: &Object) -> Option<(String, bool)> {
-    let kinds = ApiResourceList::new(&document.json).resources();
-    let kind = kinds.iter().find(|kind| kind.kind() == Some(owner.kind()))?;
-    let plural = kind.name()?;
+    let kinds = APIResourceList::new(&document.json).resources();
+    let kind = kinds.iter().find(|kind| kind.kind() == owner.kind())?;
+    let plural = kind.name();
     let resource = match document.name().split_once('/') {
         Some((group, _)) => format!("{plural}.{group}"),
         None => plural.to_owned(),

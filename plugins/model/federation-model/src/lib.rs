@@ -2,13 +2,15 @@
 //! `kernel/cli/commands/src/federation/definitions.yaml` has the schemas of the kinds.
 pub mod views;
 
-use object_views::{AnyObject, Container, CronJob, Deployment, DeploymentSpec, JobTemplateSpec, PodSpec, metadata_of};
+use object_views::{
+    APIResource, APIResourceList, AnyObject, Container, CronJob, Deployment, DeploymentSpec, JobTemplateSpec, PodSpec,
+    metadata_of,
+};
 use pod_model::{
     containers, pod_level,
     resources::{Peak, Resources},
 };
 use serde_json::Value;
-use views::{ApiResource, ApiResourceList};
 
 /// Servers accept no definitions below `sampan.dev`, which is for built-in kinds.
 pub const API_VERSION: &str = "federation.sampan/v1";
@@ -75,8 +77,8 @@ pub fn api_path(api_version: &str) -> String {
 }
 
 /// Returns the entry of a kind in an APIResourceList.
-pub fn resource_of<'a>(list: &'a Value, kind: &str) -> Option<ApiResource<'a>> {
-    let mut resources = ApiResourceList::new(list).resources().iter();
+pub fn resource_of<'a>(list: &'a Value, kind: &str) -> Option<APIResource<'a>> {
+    let mut resources = APIResourceList::new(list).resources().iter();
     resources.find(|resource| resource.kind() == kind && !resource.name().contains('/'))
 }
 

@@ -174,16 +174,4 @@ object_views::declare! {
         /// Empty on the last page.
         continue_token: &'a str = "continue";
     }
-
-    /// The resources of a group's version.
-    ApiResourceList {
-        resources: List<'a, ApiResource<'a>>;
-    }
-
-    ApiResource {
-        /// The plural, and after a slash the subresource.
-        name: &'a str;
-        kind: &'a str;
-        namespaced: bool;
-    }
 }

@@ -35,6 +35,7 @@
 mod any_object;
 mod collections;
 mod declare;
+mod discovery;
 mod field;
 mod generated;
 mod input;
@@ -44,6 +45,7 @@ mod view;
 
 pub use any_object::{AnyObject, metadata_of};
 pub use collections::{List, Map};
+pub use discovery::{APIResource, APIResourceList};
 pub use field::Field;
 pub use generated::*;
 pub use input::Input;

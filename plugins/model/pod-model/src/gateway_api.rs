@@ -1,7 +1,7 @@
 //! Views of the Gateway API's kinds, with the fields that Sampan follows: <https://gateway-api.sigs.k8s.io/reference/spec/>.
 //!
 //! A part that is accepted or refused as a whole, such as a match, is plain JSON here. `gateway-model` reads it strictly.
-use object_views::{LabelSelector, List, Map};
+use object_views::{Condition, LabelSelector, List, Map};
 use serde_json::Value;
 
 object_views::declare! {
@@ -123,6 +123,17 @@ object_views::declare! {
         target_refs: List<'a, ObjectReference<'a>> = "targetRefs";
         validation: Validation<'a>;
         options: &'a Value;
+    }
+
+    /// The status of a route, a policy or a Gateway, each of which has one of these lists.
+    Status {
+        parents: List<'a, PartStatus<'a>>;
+        ancestors: List<'a, PartStatus<'a>>;
+        listeners: List<'a, PartStatus<'a>>;
+    }
+
+    PartStatus {
+        conditions: List<'a, Condition<'a>>;
     }
 
     ReferenceGrantSpec {

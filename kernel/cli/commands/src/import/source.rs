@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use federation_model::api_path;
 use futures::{StreamExt, TryStreamExt, stream};
 use sampan_api::views::{
-    self, APIService, APIServiceSpec, CustomResourceDefinition, CustomResourceDefinitionSpec, List,
+    self, APIResourceList, APIService, APIServiceSpec, CustomResourceDefinition, CustomResourceDefinitionSpec, List,
 };
 use sampan_output::progress;
 use serde_json::Value;
@@ -40,17 +40,6 @@ views::declare! {
 
     ApiVersion {
         group_version: &'a str = "groupVersion";
-    }
-
-    /// The answer of `/apis/GROUP/VERSION`.
-    ApiResourceList {
-        resources: List<'a, ApiResource<'a>>;
-    }
-
-    ApiResource {
-        name: &'a str;
-        kind: &'a str;
-        verbs: List<'a, &'a str>;
     }
 }
 
@@ -96,7 +85,7 @@ impl OldCluster {
         for version in versions.into_iter().filter(|version| seen.insert(*version)) {
             let group = sampan_api::definition::group_of(version);
             let served = self.get(&api_path(version)).await?;
-            for resource in ApiResourceList::new(&served).resources() {
+            for resource in APIResourceList::new(&served).resources() {
                 let plural = resource.name();
                 let is_read =
                     ["customresourcedefinitions", "apiservices"].contains(&plural) || group == "metrics.k8s.io";

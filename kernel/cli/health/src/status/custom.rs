@@ -1,21 +1,11 @@
 //! The problem of a custom object, by the conditions that are usual among operators.
 use crate::{Problem, Severity, volume_backups};
-use sampan_api::views::{self, Condition, List};
+use sampan_api::{
+    pod_model::gateway_api::{self, PartStatus},
+    views::Condition,
+};
 use sampan_kinds::client_rules::of_cni_policy;
 use sampan_manifests::doc::AnyObject;
-
-views::declare! {
-    /// The status of a route, a policy or a Gateway of the Gateway API.
-    GatewayApiStatus {
-        parents: List<'a, PartStatus<'a>>;
-        ancestors: List<'a, PartStatus<'a>>;
-        listeners: List<'a, PartStatus<'a>>;
-    }
-
-    PartStatus {
-        conditions: List<'a, Condition<'a>>;
-    }
-}
 
 pub fn of(object: AnyObject<'_>) -> Option<Problem> {
     let unenforced = of_cni_policy(object.api_version(), object.kind());
@@ -40,7 +30,7 @@ fn bad_condition(object: AnyObject<'_>) -> Option<Condition<'_>> {
 
 /// The Gateway API has the conditions of a route under each of its Gateways, and those of a Gateway also under each listener.
 fn refused_part(object: AnyObject<'_>) -> Option<Condition<'_>> {
-    let status = GatewayApiStatus::new(object.status());
+    let status = gateway_api::Status::new(object.status());
     let lists = [status.parents(), status.ancestors(), status.listeners()];
 
     let mut all = lists.into_iter().flatten().flat_map(PartStatus::conditions);
@@ -54,7 +44,7 @@ fn unserved(object: AnyObject<'_>) -> Option<Problem> {
         "Gateway" if object.condition("Accepted").status() != "True" => {
             "no controller has accepted it: check its gatewayClassName"
         }
-        kind if kind.ends_with("Route") && GatewayApiStatus::new(object.status()).parents().is_empty() => {
+        kind if kind.ends_with("Route") && gateway_api::Status::new(object.status()).parents().is_empty() => {
             "no Gateway serves it: check its parentRefs"
         }
         _ => return None,

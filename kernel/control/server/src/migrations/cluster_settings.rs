@@ -4,10 +4,7 @@ use super::kept_defaults;
 use crate::new_object;
 use sampan_admission::eviction_seconds_of_plugin;
 use sampan_api::{
-    ApiError, Operation, Write,
-    network_settings::NetworkSettings,
-    plugin::World,
-    pod_model::cidr,
+    ApiError, Operation, Write, network_settings::NetworkSettings, plugin::World, pod_model::cidr,
     views::EvictionConfiguration,
 };
 use sampan_kinds::{eviction_configuration, network_configuration};

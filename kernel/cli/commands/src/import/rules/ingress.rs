@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     any_object::SPEC,
-    gateway_api::GatewayClassSpec,
     import::{
         guard::{GATEWAY_API, Scope},
         item::{Fate, Item, Mode},
@@ -26,7 +25,7 @@ use controller::Controller;
 use network_annotations::ingress::{CLASS, CONTROLLER, OWN_CLASS};
 use routes::class_of;
 use sampan_api::{
-    pod_model::well_known::DEFAULT_INGRESS_CLASS,
+    pod_model::{gateway_api::GatewayClassSpec, well_known::DEFAULT_INGRESS_CLASS},
     views::{IngressClassSpec, IngressSpec},
 };
 use serde_json::json;

@@ -97,8 +97,8 @@ impl Policies {
     /// Returns a plugin's log lines with numbers above `after`; `None` if it is not loaded. The log begins when this server
     /// loads the plugin.
     pub fn logs(&self, name: &str, after: u64) -> Option<Vec<LogLine>> {
-        let member = self.registry.loaded_plugin(name)?;
-        Some(member.loaded.log().after(after))
+        let plugin = self.registry.loaded_plugin(name)?;
+        Some(plugin.loaded.log().after(after))
     }
 
     /// Explains where the active plugin of `scheduler` would place a pod now. The answer has at most `most` verdicts.
@@ -125,8 +125,8 @@ impl Policies {
 
     /// Returns the comparison of a shadow with the active plugin, with at most `most` decisions that differed.
     pub fn compared(&self, name: &str, most: usize) -> Option<ComparisonReport> {
-        let member = self.registry.loaded_plugin(name)?;
-        let comparison = member.comparison.lock();
+        let plugin = self.registry.loaded_plugin(name)?;
+        let comparison = plugin.comparison.lock();
         Some(comparison.report(most))
     }
 
@@ -135,8 +135,8 @@ impl Policies {
     /// # Errors
     /// If the plugin is not loaded, or fails.
     pub fn simulate_placement(&self, name: &str, scenario: &Scenario) -> Result<SimulationResult, SimulationError> {
-        let member = self.registry.loaded_plugin(name).ok_or(SimulationError::NotLoaded)?;
-        Ok(simulate_placement(scenario, member.loaded.scheduler()?)?)
+        let plugin = self.registry.loaded_plugin(name).ok_or(SimulationError::NotLoaded)?;
+        Ok(simulate_placement(scenario, plugin.loaded.scheduler()?)?)
     }
 
     /// Stops all loops and waits for them. Blocks for as long as a call of a plugin may take.

@@ -3,12 +3,12 @@ use super::check::{Check, Finding, INGRESSES, POLICIES, described, joined, selec
 use crate::{
     any_object::{SPEC, metadata_of},
     commands::upgrade::inventory::Inventory,
-    gateway_api::{Route, RouteParentStatus, RouteRule},
     object_names::short,
 };
 use network_annotations::{Meaning, backends, ingress};
 use sampan_api::{
     ingress_references::is_of_gateway_api,
+    pod_model::gateway_api::{self, ObjectReference, PartStatus, RouteRule, RouteSpec},
     views::{
         Endpoint, EndpointSlice, Ingress, LabelSelector, List, NetworkPolicy, NetworkPolicyPeer, NetworkPolicySpec,
         Node, Pod, Service,
@@ -34,14 +34,17 @@ pub const CHECKS: &[Check] = &[
         change: "A route with the condition UnsupportedProtocol will answer 500, instead of sending requests in clear.",
         step: "Add a BackendTLSPolicy, or correct the appProtocol of the Service's port.",
         find: |all| {
-            let is_unsupported = |parent: RouteParentStatus<'_>| {
+            let is_unsupported = |parent: PartStatus<'_>| {
                 parent
                     .conditions()
                     .iter()
                     .any(|one| one.reason() == "UnsupportedProtocol")
             };
             those(of_gateway_api(all), |route| {
-                Route::new(&route.value).status().parents().iter().any(is_unsupported)
+                gateway_api::Status::new(route.object().status())
+                    .parents()
+                    .iter()
+                    .any(is_unsupported)
             })
         },
     },
@@ -101,9 +104,15 @@ fn restrictions(object: &Doc) -> Option<String> {
 
 /// Returns the namespace and the name of each backend of a route.
 fn backend_refs(route: &Doc) -> impl Iterator<Item = (&str, &str)> {
-    let rules = Route::new(&route.value).spec().rules();
+    let rules = RouteSpec::new(&route.value[SPEC]).rules();
     let backends = rules.iter().flat_map(RouteRule::backend_refs);
-    backends.map(move |one| (one.namespace().unwrap_or(route.namespace()), one.name()))
+    let references = backends.map(|backend| ObjectReference::new(backend.json()));
+    references.map(move |one| {
+        (
+            one.namespace().unwrap_or(route.namespace()),
+            one.name().unwrap_or_default(),
+        )
+    })
 }
 
 fn services<'a>(inventory: &'a Inventory, named: &BTreeSet<(&'a str, &'a str)>) -> Vec<&'a Doc> {

@@ -1,14 +1,14 @@
 //! Holds routes back: those of some classes, or those that share some hosts.
-use crate::{
-    gateway_api::{GatewayClassSpec, GatewaySpec, RouteSpec},
-    import::{
-        guard::{GATEWAY_API, Scope},
-        item::Item,
-        plan::ImportPlan,
-    },
+use crate::import::{
+    guard::{GATEWAY_API, Scope},
+    item::Item,
+    plan::ImportPlan,
 };
 use network_annotations::ingress::{CLASS, CONTROLLER, class_name};
-use sampan_api::views::{IngressClassSpec, IngressSpec};
+use sampan_api::{
+    pod_model::gateway_api::{GatewayClassSpec, GatewaySpec, ListenerSetSpec, ObjectReference, RouteSpec},
+    views::{IngressClassSpec, IngressSpec},
+};
 use std::collections::BTreeSet;
 
 pub const GATEWAY_CONTROLLER: &str = "sampan.dev/gateway";
@@ -60,9 +60,10 @@ impl Routes {
             "IngressClass" => self.classes.contains(item.name()),
             _ if item.is(GATEWAY_API, "GatewayClass") => self.gateway_classes.contains(item.name()),
             _ if item.group() == GATEWAY_API => {
-                let spec = RouteSpec::new(item.spec());
-                let mut parents = spec.parent_refs().iter().chain([spec.parent_ref()]);
-                is_gateway(item) || parents.any(|parent| names.contains(parent.name()))
+                let of_route = RouteSpec::new(item.spec()).parent_refs().iter();
+                let parents = of_route.chain([ListenerSetSpec::new(item.spec()).parent_ref()]);
+                let mut parents = parents.filter_map(|parent| ObjectReference::new(parent).name());
+                is_gateway(item) || parents.any(|parent| names.contains(parent))
             }
             _ => false,
         });
