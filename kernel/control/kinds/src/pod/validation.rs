@@ -241,13 +241,6 @@ mod tests {
                 "with hostNetwork",
             ),
             (
-                ports(
-                    json!([{"containerPort": 80, "hostPort": 80}, {"containerPort": 81, "hostPort": 80, "protocol": ""}]),
-                ),
-                "containers[0].ports[1].hostPort".to_owned(),
-                "80/TCP is a duplicate",
-            ),
-            (
                 beside,
                 "containers[1].ports[0].hostPort".to_owned(),
                 "8080/TCP is a duplicate",
@@ -281,5 +274,16 @@ mod tests {
     fn templates_name_their_hosts_as_pods_do() {
         assert_eq!(wrong(&json!({"hostname": "Not_Good"}))[0].0, "hostname");
         assert_eq!(wrong(&json!({"dnsPolicy": "None"}))[0].0, "dnsConfig.nameservers");
+    }
+
+    #[test]
+    fn an_empty_protocol_is_tcp() {
+        let ports = json!([{"containerPort": 1, "hostPort": 80}, {"containerPort": 2, "hostPort": 80, "protocol": ""}]);
+        let spec = json!({"containers": [{"name": "c", "image": "i", "ports": ports}]});
+        let mut causes = super::Causes::default();
+
+        super::host_ports("spec", super::PodSpec::new(&spec), &mut causes);
+
+        assert_eq!(causes.0[0].message, "80/TCP is a duplicate");
     }
 }

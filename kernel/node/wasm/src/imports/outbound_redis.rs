@@ -4,7 +4,7 @@ use super::resources::{add_connection, define_method, define_resource};
 use redis::{FromRedisValue, ToRedisArgs, Value};
 use sampan_wasm_host::{
     Access, Host,
-    redis_connection::{self, Server},
+    redis_connection::{self, RedisServer},
     redis_error::{Error, FirstError},
 };
 use std::sync::Arc;
@@ -37,7 +37,7 @@ struct Connection(Arc<redis_connection::Connection>);
 
 impl Connection {
     async fn open(access: Option<Arc<Access>>, url: String) -> Result<Self, Error> {
-        let server = Server::new(&url).filter(|server| access.is_none_or(|access| server.is_allowed(&access)));
+        let server = RedisServer::new(&url).filter(|server| access.is_none_or(|access| server.is_allowed(&access)));
         // The request's timeout limits a command, which may block on purpose.
         let connection = server.ok_or(Error::InvalidAddress)?.connect(None).await?;
         Ok(Connection(Arc::new(connection)))
