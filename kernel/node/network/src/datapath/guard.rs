@@ -58,6 +58,14 @@ pub(super) fn drop_unchecked() -> Vec<Expression> {
     rule([has_mark(false), vec![Expression::Counter], verdict(Verdict::Drop)])
 }
 
+/// Returns the rules that remove the mark. A packet to a pod of another node on this machine must keep it until it has passed
+/// both guards.
+fn unmark(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
+    // Each packet passes these rules, and few have the mark. Its test comes first, since that of the pod can need a route lookup.
+    let rules = at_pods(hook, settings, &set_checked(false)).into_iter();
+    rules.map(|rest| rule([has_mark(true), rest])).collect()
+}
+
 /// Creates a guard for the main table of these settings, which must exist. The guard lasts until all copies of the returned
 /// socket are closed. Its name is random, so that it can be created before that of an earlier agent ends.
 ///
@@ -66,12 +74,12 @@ pub(super) fn drop_unchecked() -> Vec<Expression> {
 pub fn create_guard(settings: &Settings) -> io::Result<OwnedFd> {
     let mut batch = Batch::new(&format!("{}-guard-{:08x}", settings.table, rand::random::<u32>()), None);
     batch.owned_table();
+
     let mut chain = |name: &str, hook, priority, is_nat, rules: Vec<Vec<Expression>>| {
         batch.chain(name, Some(HookPoint { hook, priority, is_nat }));
         rules.iter().for_each(|rule| batch.rule(name, rule));
     };
     let drop = drop_unchecked();
-    let unmark = rule([has_mark(true), set_checked(false)]);
     for (name, hook) in [
         ("forwarding", Hook::Forward),
         ("entering", Hook::Input),
@@ -79,12 +87,13 @@ pub fn create_guard(settings: &Settings) -> io::Result<OwnedFd> {
     ] {
         let dropping = [vec![answers_pass()], at_pods(hook, settings, &drop)].concat();
         chain(name, hook, POLICY_PRIORITY + 1, false, dropping);
-        // A packet to a pod of another node on this machine must keep the mark until it has passed both guards.
-        let unmarking = at_pods(hook, settings, &unmark);
+        let unmarking = unmark(hook, settings);
         chain(&format!("{name}-unmark"), hook, POLICY_PRIORITY + 2, false, unmarking);
     }
+
     // Linux translates the packets of open connections only while some table has a chain for NAT.
     chain("translating", Hook::Prerouting, -100, true, Vec::new());
+
     let mut socket = Socket::open()?;
     socket.submit(&mut batch)?;
     socket.descriptor()
