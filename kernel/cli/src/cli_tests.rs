@@ -12,9 +12,26 @@ fn assert_parses(line: &str) {
     }
 }
 
+/// Checks the flags of a command and of all below it.
+fn assert_unique_flags(command: &clap::Command) {
+    let mut names = std::collections::BTreeSet::new();
+    for flag in command.get_arguments() {
+        let long = flag.get_long().map(|long| format!("--{long}"));
+        let short = flag.get_short().map(|short| format!("-{short}"));
+        for name in [Some(flag.get_id().to_string()), long, short].into_iter().flatten() {
+            assert!(names.insert(name.clone()), "`{}` has {name} twice", command.get_name());
+        }
+    }
+
+    command.get_subcommands().for_each(assert_unique_flags);
+}
+
+/// clap's own `debug_assert` checks nothing here, since dependencies are built without debug assertions.
 #[test]
-fn the_command_is_well_formed() {
-    command().debug_assert();
+fn no_command_has_a_flag_twice() {
+    let mut command = command();
+    command.build();
+    assert_unique_flags(&command);
 }
 
 #[test]

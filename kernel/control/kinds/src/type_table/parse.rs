@@ -168,10 +168,16 @@ mod tests {
   c  string | A text. | refused except \"x\", \"y\": only x and y exist
   d  any | Anything. | no effect: nothing to do";
 
+    /// Its name makes it run with the generator of the views, which leaves such a line out.
     #[test]
-    fn every_line_of_the_table_has_its_format() {
+    fn the_views_and_the_table_get_every_line() {
         let (schema, wrong) = parse(FILES);
-        assert_eq!(wrong, Vec::<String>::new());
+        assert!(
+            wrong.is_empty(),
+            "these lines of a schema.txt lack the format of type_table/README.md, or name a type other than bool, int32, int64, \
+             string, bytes, Quantity, IntOrString, Time, any and those of the schemas: {wrong:#?}"
+        );
+
         for of in schema.types() {
             let doubled = of.fields.windows(2).find(|pair| pair[0].name == pair[1].name);
             assert!(doubled.is_none(), "{}: {doubled:?}", of.name);

@@ -85,6 +85,19 @@ fn with_table(page: &str, heading: &str, table: &str) -> String {
 }
 
 #[test]
+fn the_fields_of_the_flags_have_different_names() {
+    let command = UpArgs::augment_args(Command::new("up"));
+    let mut flags = BTreeMap::new();
+    for flag in command.get_arguments() {
+        let name = flag.get_id();
+        if let Some(other) = flags.insert(name, flag.get_long()) {
+            let both = [other, flag.get_long()].map(Option::unwrap_or_default);
+            panic!("the flags {both:?} both have the field `{name}`, so clap takes them for one: rename a field");
+        }
+    }
+}
+
+#[test]
 fn the_reference_has_the_flags_of_up() {
     let page = fs::read_to_string(PAGE).unwrap();
     let mut expected = page.clone();

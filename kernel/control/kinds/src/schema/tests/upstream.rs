@@ -11,7 +11,7 @@ use serde::{
 use std::{cell::RefCell, collections::BTreeSet};
 
 /// Fields that Kubernetes does not have.
-const OURS: [&str; 11] = [
+const OURS: &[&str] = &[
     "PersistentVolumeStatus.attachments",
     "PersistentVolumeStatus.data",
     "PersistentVolumeStatus.modification",
@@ -189,7 +189,10 @@ impl<'de, 'a> Deserializer<'de> for FieldReader<'a> {
         for field in of.fields.iter().filter(|field| !fields.contains(&field.name)) {
             let path = format!("{}.{}", of.name, field.name);
             if !OURS.contains(&path.as_str()) {
-                self.found.borrow_mut().insert(format!("{path} is not in Kubernetes"));
+                self.found.borrow_mut().insert(format!(
+                    "{path} is not in Kubernetes: if it is Sampan's own, add it to OURS in {}",
+                    file!()
+                ));
             }
         }
         let entry = |name: &&'static str| Some((*name, of.field(name)?));
