@@ -86,7 +86,7 @@ fn with_table(page: &str, heading: &str, table: &str) -> String {
 
 #[test]
 fn the_fields_of_the_flags_have_different_names() {
-    let command = UpArgs::augment_args(Command::new("up"));
+    let command = UpArgs::augment_args(Command::default());
     let mut flags = BTreeMap::new();
     for flag in command.get_arguments() {
         let name = flag.get_id();
