@@ -1,8 +1,8 @@
 //! The objects in the member. An object without the label of this hub is never changed or deleted: each write has a
 //! precondition, so that this also holds if someone creates or replaces the object at the same moment.
 use crate::api::{Api, Error, JSON, METADATA, escape};
-use federation_model::{HUB, api_path, api_version_of, kind_of, quantities, requests, resource_of};
-use object_views::{AnyObject, Node, ObjectMeta, Pod, metadata_of};
+use federation_model::{HUB, api_path, quantities, requests, resource_of};
+use object_views::{AnyObject, Node, ObjectMeta, Pod, api_version_of, kind_of, metadata_of};
 use pod_model::{conditions, quantity, resources::Resources};
 use sampan_image_http::Host;
 use serde_json::{Value, json};

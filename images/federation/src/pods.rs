@@ -5,8 +5,7 @@ use crate::{
     clock::now_seconds,
     time,
 };
-use federation_model::{api_version_of, kind_of};
-use object_views::{OwnerReference, metadata_of};
+use object_views::{OwnerReference, api_version_of, kind_of, metadata_of};
 use sampan_image_http::Host;
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ mod requests;
 
 use crate::{api::Api, clock, member::MemberCluster, work, worker::Worker};
 use base64::{Engine, prelude::*};
-use federation_model::{FINALIZER, HUB, items, token_path};
+use federation_model::{FINALIZER, HUB, token_path};
 use sampan_image_http::{Host, Request, Response};
 use serde_json::{Value, json};
 use std::{
@@ -96,7 +96,11 @@ fn deleted(mut work: Value) -> Value {
 #[test]
 fn an_object_is_recorded_before_it_is_created_and_each_write_has_a_precondition() {
     let writes = Clusters::new(None).sync(&[work("a", "1")]);
-    assert_eq!(items(&writes[0].2["status"]["manifests"]).len(), 1, "{writes:?}");
+    assert_eq!(
+        writes[0].2["status"]["manifests"].as_array().unwrap().len(),
+        1,
+        "{writes:?}"
+    );
     assert_eq!(
         (&*writes[1].1, &writes[1].2["metadata"]["resourceVersion"]),
         (MAP, &json!("1"))

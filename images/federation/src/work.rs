@@ -7,10 +7,12 @@ use crate::{
     pods, time,
 };
 use federation_model::{
-    API_VERSION, FINALIZER, NAMESPACE, api_version_of, kind_of, object_id,
+    API_VERSION, FINALIZER, NAMESPACE, object_id,
     views::{Work, WorkObjects},
 };
-use object_views::{AnyObject, Condition, CronJob, CronJobStatus, DeploymentStatus, ObjectMeta, metadata_of};
+use object_views::{
+    AnyObject, Condition, CronJob, CronJobStatus, DeploymentStatus, ObjectMeta, api_version_of, kind_of, metadata_of,
+};
 use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Map, Value, json};

@@ -4,7 +4,7 @@ use sampan_manifests::doc::text_map;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-pub use sampan_api::views::metadata_of;
+pub use sampan_api::views::{api_version_of, kind_of, metadata_of};
 
 pub const API_VERSION: &str = AnyObject::API_VERSION;
 pub const KIND: &str = AnyObject::KIND;
@@ -15,14 +15,6 @@ pub const STATUS: &str = AnyObject::STATUS;
 /// The path of the pod template in each workload but a CronJob.
 pub const TEMPLATE_PATH: &[&str] = &[SPEC, DeploymentSpec::TEMPLATE.name];
 pub const CRON_TEMPLATE_PATH: &[&str] = &[SPEC, CronJobSpec::JOB_TEMPLATE.name, SPEC, JobSpec::TEMPLATE.name];
-
-pub fn api_version_of(object: &Value) -> &str {
-    AnyObject::new(object).api_version()
-}
-
-pub fn kind_of(object: &Value) -> &str {
-    AnyObject::new(object).kind()
-}
 
 /// Returns the reference to an object's controller.
 pub fn controller_of(object: &Value) -> Option<OwnerReference<'_>> {

@@ -5,8 +5,8 @@ use crate::{
     problem::Problem,
     templates,
 };
-use federation_model::{kind_of, views::ResourceSelector};
-use sampan_sdk::controller::Object;
+use federation_model::views::ResourceSelector;
+use sampan_sdk::{controller::Object, views::kind_of};
 use serde_json::Value;
 
 /// The fields that say which object a manifest is, and those that the controller and the worker write into.

@@ -12,11 +12,11 @@ use crate::{
     workload_status,
     works::{self, Item, Role},
 };
-use federation_model::{is_workload, kind_of, needs_replacement, views::WorkSpec};
+use federation_model::{is_workload, needs_replacement, views::WorkSpec};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     metadata_of,
-    views::{Deployment, DeploymentSpec},
+    views::{Deployment, DeploymentSpec, kind_of},
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

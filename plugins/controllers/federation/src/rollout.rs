@@ -1,10 +1,13 @@
 //! The progress of one object in one member, from its manifest and the worker's report.
 use crate::problem::Problem;
-use federation_model::{api_version_of, kind_of, pod_template, replicas, views::ObjectReport};
+use federation_model::{pod_template, replicas, views::ObjectReport};
 use sampan_sdk::{
     metadata_of,
     pod_model::conditions,
-    views::{Condition, DaemonSetStatus, Deployment, DeploymentStatus, Field, JobStatus, StatefulSet},
+    views::{
+        Condition, DaemonSetStatus, Deployment, DeploymentStatus, Field, JobStatus, StatefulSet, api_version_of,
+        kind_of,
+    },
 };
 use serde_json::Value;
 

@@ -7,7 +7,7 @@ use crate::{
     works::Role,
 };
 use federation_model::{
-    RESOURCES, TEMPLATE, api_version_of, is_workload, kind_of, object_id, replicas, resource_of,
+    RESOURCES, TEMPLATE, is_workload, object_id, replicas, resource_of,
     views::{PropagationPolicySpec, ResourceSelector},
 };
 use network_annotations::hosts::HELD_SINCE;
@@ -17,7 +17,7 @@ use sampan_sdk::{
     pod_model::well_known,
     views::{
         AnyObject, Container, CronJob, CronJobSpec, EnvVar, Job, JobSpec, LabelSelector, ObjectMeta, PodSpec,
-        PodTemplateSpec, Service, ServicePort, ServiceSpec,
+        PodTemplateSpec, Service, ServicePort, ServiceSpec, api_version_of, kind_of,
     },
 };
 use serde_json::{Value, json};

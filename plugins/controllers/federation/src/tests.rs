@@ -5,10 +5,10 @@ mod names;
 mod replacements;
 
 use crate::{CLUSTERS, Federation, POLICIES, works::work_key};
-use federation_model::{FINALIZER, TEMPLATE, items, text};
+use federation_model::{FINALIZER, TEMPLATE, text};
 use sampan_sdk::{
     controller::{Controller, FakeSnapshot, Key, Object, Plan, Query, Snapshot},
-    time,
+    items, time,
 };
 use serde_json::{Value, json};
 

@@ -4,12 +4,12 @@ use crate::{
     problem::{Problem, messages},
     rollout::{DEADLINE_EXCEEDED, Rollout},
 };
-use federation_model::{RESOURCES, TEMPLATE, kind_of, object_id};
+use federation_model::{RESOURCES, TEMPLATE, object_id};
 use sampan_sdk::{
     controller::{Object, Plan},
     pod_model::conditions,
     time,
-    views::{DeploymentCondition, DeploymentConditionBuilder, DeploymentStatus},
+    views::{DeploymentCondition, DeploymentConditionBuilder, DeploymentStatus, kind_of},
 };
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;

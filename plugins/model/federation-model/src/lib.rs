@@ -3,8 +3,8 @@
 pub mod views;
 
 use object_views::{
-    APIResource, APIResourceList, AnyObject, Container, CronJob, Deployment, DeploymentSpec, JobTemplateSpec, PodSpec,
-    metadata_of,
+    APIResource, APIResourceList, Container, CronJob, Deployment, DeploymentSpec, JobTemplateSpec, PodSpec,
+    api_version_of, kind_of, metadata_of,
 };
 use pod_model::{
     containers, pod_level,
@@ -82,14 +82,6 @@ pub fn resource_of<'a>(list: &'a Value, kind: &str) -> Option<APIResource<'a>> {
     resources.find(|resource| resource.kind() == kind && !resource.name().contains('/'))
 }
 
-pub fn api_version_of(manifest: &Value) -> &str {
-    AnyObject::new(manifest).api_version()
-}
-
-pub fn kind_of(manifest: &Value) -> &str {
-    AnyObject::new(manifest).kind()
-}
-
 /// Returns the name of an object in the lists of a Work's `spec.objects`, as in `Deployment.apps/web`.
 pub fn object_id(manifest: &Value) -> String {
     let kind = kind_of(manifest);
@@ -124,11 +116,6 @@ pub fn is_workload(manifest: &Value) -> bool {
 pub fn needs_replacement(manifest: &Value) -> bool {
     let has_data = matches!(kind_of(manifest), "StatefulSet" | "PersistentVolumeClaim");
     has_data || (is_workload(manifest) && replicas(manifest) != Some(0))
-}
-
-/// Returns the items of a list; none if the value is not a list.
-pub fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns a string; an empty one for other values.

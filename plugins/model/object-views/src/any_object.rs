@@ -2,6 +2,16 @@
 use crate::generated::{Condition, ObjectMeta, OwnerReference, Pod, PodCondition};
 use serde_json::Value;
 
+/// Returns the `apiVersion` of an object of any kind.
+pub fn api_version_of(object: &Value) -> &str {
+    AnyObject::new(object).api_version()
+}
+
+/// Returns the `kind` of an object.
+pub fn kind_of(object: &Value) -> &str {
+    AnyObject::new(object).kind()
+}
+
 /// Returns the metadata of an object of any kind.
 pub fn metadata_of(object: &Value) -> ObjectMeta<'_> {
     AnyObject::new(object).metadata()

@@ -43,7 +43,7 @@ mod macros;
 mod shape;
 mod view;
 
-pub use any_object::{AnyObject, metadata_of};
+pub use any_object::{AnyObject, api_version_of, kind_of, metadata_of};
 pub use collections::{List, Map};
 pub use discovery::{APIResource, APIResourceList};
 pub use field::Field;

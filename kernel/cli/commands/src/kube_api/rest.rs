@@ -2,7 +2,7 @@
 use super::proxy;
 use crate::any_object::{api_version_of, kind_of, metadata_of};
 use anyhow::{Context, Result, bail, ensure};
-use federation_model::{api_path, text};
+use federation_model::{api_path, views::ObjectList};
 use reqwest::{Method, Proxy, StatusCode, Url, header, redirect};
 use rustls::{
     pki_types::{PrivateKeyDer, pem::PemObject},
@@ -149,7 +149,7 @@ impl Client {
             if let Value::Array(items) = page["items"].take() {
                 all.extend(items);
             }
-            text(&page["metadata"]["continue"]).clone_into(&mut next);
+            ObjectList::new(&page).metadata().continue_token().clone_into(&mut next);
             if next.is_empty() {
                 return Ok(all);
             }
