@@ -26,9 +26,11 @@ fn assert_unique_flags(command: &clap::Command) {
     command.get_subcommands().for_each(assert_unique_flags);
 }
 
-/// clap's own `debug_assert` checks nothing here, since dependencies are built without debug assertions.
 #[test]
-fn no_command_has_a_flag_twice() {
+fn the_command_is_well_formed() {
+    // This checks only if clap is built with debug assertions, which the default profile turns off for dependencies.
+    command().debug_assert();
+
     let mut command = command();
     command.build();
     assert_unique_flags(&command);
