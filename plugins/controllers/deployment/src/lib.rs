@@ -1,10 +1,13 @@
 //! The controller `deployment`: creates a ReplicaSet for each pod template, and moves pods from the old ones to the new
 //! one as the strategy defines. To roll back, the old template is applied again, and its ReplicaSet is reused.
+//! A rollout begins with a trial of the first new pods.
 mod rollout;
 mod status;
 mod template;
+mod trial;
 
-use rollout::{replicas, set_status, spec};
+use rollout::{replicas, revision_of, set_status, spec};
+use rollout_model::{PROMOTE, Trial};
 use sampan_sdk::{
     Value,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
@@ -12,6 +15,7 @@ use sampan_sdk::{
     serde_json::json,
     views::{self, DeploymentSpec, DeploymentStatus, LabelSelector, ObjectMeta, PodTemplateSpec, ReplicaSetSpec},
 };
+use trial::{Review, Stage};
 
 #[derive(Default)]
 pub struct Deployment;
@@ -47,35 +51,83 @@ impl Controller for Deployment {
 
         let current = template::current(&deployment, &sets);
         let mut created = None;
+        let mut stage = Stage::Absent;
         if current.is_none() && !spec(&deployment).paused() {
-            created = Some(create(&mut plan, &deployment, &sets, snapshot));
+            let trial = trial::begin(&deployment, &sets, now_ms);
+            created = Some(create(&mut plan, &deployment, &sets, trial, snapshot));
         } else {
-            scale_sets(&mut plan, &deployment, &sets, current);
+            stage = scale_sets(&mut plan, &deployment, &sets, current, snapshot, now_ms);
         }
 
         let shown = status::Shown {
             sets: &sets,
             current,
             created,
+            stage,
         };
         status::report(&mut plan, &deployment, &shown, now_ms);
         Ok(plan)
     }
 }
 
-/// Takes the next step of the rollout, or only follows the replicas while the Deployment is paused or was scaled.
-fn scale_sets(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Option<&Object>) {
+/// Takes the next step of the trial and of the rollout.
+fn scale_sets(
+    plan: &mut Plan,
+    deployment: &Object,
+    sets: &[Object],
+    current: Option<&Object>,
+    snapshot: &dyn Snapshot,
+    now_ms: u64,
+) -> Stage {
     let revision = sync_revision(plan, deployment, sets, current);
+    let mut stage = Stage::Absent;
+    if let Some((current, revision)) = current.zip(revision.as_deref()) {
+        let old = Vec::from_iter(sets.iter().filter(|set| set.key != current.key));
+        let is_promoted = trial::take_promotion(plan, deployment, revision);
+        let is_reused = current.annotation(REVISION) != Some(revision) && replicas(current) == 0;
+        let begun = is_reused.then(|| trial::begin(deployment, old.iter().copied(), now_ms));
 
-    if spec(deployment).paused() || rollout::is_rescaled(deployment, sets) {
-        rollout::scale_in_proportion(plan, deployment, sets, current);
-    } else {
-        rollout::advance(plan, deployment, sets, current);
-        clean_up(plan, deployment, sets, current);
+        let review = Review {
+            deployment,
+            current,
+            old: &old,
+            snapshot,
+            now_ms,
+        };
+        if let Some(trial) = begun.flatten().or_else(|| trial::of(current)) {
+            stage = review.run(plan, trial, is_promoted);
+        }
     }
 
+    if !trial::end_superseded(plan, deployment, sets, current) {
+        scale_for(plan, deployment, sets, current, &stage);
+    }
     if let Some(revision) = revision {
         plan.patch(deployment, json!({"metadata": {"annotations": {REVISION: revision}}}));
+    }
+    stage
+}
+
+/// Scales as far as the trial allows. It only follows the replicas while the Deployment is paused or was scaled.
+fn scale_for(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Option<&Object>, stage: &Stage) {
+    match (stage, current) {
+        (Stage::Stopped { fallback: None, .. }, _) => {}
+        (Stage::Stopped { fallback, .. }, Some(stopped)) => {
+            rollout::scale(plan, deployment, stopped, 0);
+            let old = Vec::from_iter(sets.iter().filter(|set| set.key != stopped.key).cloned());
+            let fallback = old.iter().find(|set| Some(revision_of(set)) == *fallback);
+            if rollout::is_frozen(deployment, &old) {
+                rollout::scale_in_proportion(plan, deployment, &old, fallback);
+            } else {
+                rollout::advance(plan, deployment, &old, fallback);
+            }
+        }
+        _ if rollout::is_frozen(deployment, sets) => rollout::scale_in_proportion(plan, deployment, sets, current),
+        (Stage::Comparing { is_blocked }, Some(current)) => rollout::hold(plan, deployment, sets, current, *is_blocked),
+        _ => {
+            rollout::advance(plan, deployment, sets, current);
+            clean_up(plan, deployment, sets, current);
+        }
     }
 }
 
@@ -88,14 +140,10 @@ fn record_template(plan: &mut Plan, mut deployment: Object, sets: &[Object], sna
         plan.patch(&deployment, json!({"metadata": {"annotations": {REVISION: revision}}}));
         clean_up(plan, &deployment, sets, current);
     } else if !spec(&deployment).paused() {
-        create(plan, &deployment, sets, snapshot);
+        create(plan, &deployment, sets, None, snapshot);
         // Nothing was scaled.
         plan.events.clear();
     }
-}
-
-fn revision_of(set: &Object) -> i64 {
-    set.annotation(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// Adopts ReplicaSets that match the selector and have no controller, such as those of a Deployment that was deleted
@@ -119,19 +167,35 @@ fn adopt(plan: &mut Plan, deployment: &Object, sets: &mut Vec<Object>, snapshot:
 }
 
 /// Creates the ReplicaSet of a new template, with as many pods as the strategy allows at first. Returns its name.
-fn create(plan: &mut Plan, deployment: &Object, sets: &[Object], snapshot: &dyn Snapshot) -> String {
+fn create(
+    plan: &mut Plan,
+    deployment: &Object,
+    sets: &[Object],
+    trial: Option<Trial>,
+    snapshot: &dyn Snapshot,
+) -> String {
     let (name, hash, collisions) = free_name(deployment, snapshot);
     let revision = (sets.iter().map(revision_of).max().unwrap_or(0) + 1).to_string();
-    let replicas = rollout::first_replicas(deployment, sets);
+    let replicas = rollout::first_replicas(deployment, sets, trial.is_some());
 
     let set_spec = new_spec(spec(deployment), &hash, replicas);
+    let mut labels = ReplicaSetSpec::new(&set_spec)
+        .template()
+        .metadata()
+        .labels()
+        .json()
+        .clone();
+    for (key, value) in Trial::labels(trial).into_iter().filter(|(_, value)| value.is_some()) {
+        labels[key] = json!(value);
+    }
+
     let set = json!({
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
         "metadata": {
             "name": name,
             "namespace": deployment.key.namespace,
-            "labels": ReplicaSetSpec::new(&set_spec).template().metadata().labels().json(),
+            "labels": labels,
             "annotations": annotations(deployment, &revision),
             "ownerReferences": [deployment.controller_owner_ref()],
         },
@@ -184,7 +248,7 @@ fn new_spec(deployment: DeploymentSpec<'_>, hash: &str, replicas: i64) -> Value 
 /// Returns the annotations for the Deployment's ReplicaSets.
 fn annotations(deployment: &Object, revision: &str) -> Value {
     let own = deployment.metadata().annotations().iter();
-    let mut annotations = Value::from_iter(own.filter(|(key, _)| *key != well_known::LAST_APPLIED));
+    let mut annotations = Value::from_iter(own.filter(|(key, _)| ![well_known::LAST_APPLIED, PROMOTE].contains(key)));
 
     annotations[REVISION] = json!(revision);
     for (key, value) in rollout::bounds(deployment).annotations() {

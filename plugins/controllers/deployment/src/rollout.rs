@@ -2,6 +2,7 @@
 use sampan_sdk::{
     Value,
     controller::{Object, Plan},
+    pod_model::well_known::REVISION,
     serde_json::json,
     views::{DeploymentSpec, DeploymentStatus, DeploymentStrategy, IntOrString, ReplicaSetSpec, ReplicaSetStatus},
 };
@@ -22,6 +23,11 @@ impl Bounds {
     /// Returns the maximum number of pods.
     fn most(&self) -> i64 {
         if self.wanted == 0 { 0 } else { self.wanted + self.surge }
+    }
+
+    /// Returns the most pods on trial. Helm 3 takes a rollout for complete once `wanted - unavailable` new pods are ready.
+    fn on_trial(&self) -> i64 {
+        (self.wanted - self.unavailable - 1).max(1)
     }
 
     /// Returns the annotations for a ReplicaSet that is scaled within these limits.
@@ -46,6 +52,10 @@ pub fn replicas(set: &Object) -> i64 {
 /// Returns the number of available pods of a ReplicaSet.
 pub fn available(set: &Object) -> i64 {
     set_status(set).available_replicas()
+}
+
+pub fn revision_of(set: &Object) -> i64 {
+    number(set, REVISION).unwrap_or(0)
 }
 
 pub fn bounds(deployment: &Object) -> Bounds {
@@ -98,17 +108,27 @@ fn number(set: &Object, annotation: &str) -> Option<i64> {
     set.annotation(annotation).and_then(|text| text.parse().ok())
 }
 
+/// Returns whether old pods serve, and the strategy keeps some of them beside the first new ones.
+pub fn can_compare<'a>(deployment: &Object, old: impl IntoIterator<Item = &'a Object>) -> bool {
+    let bounds = bounds(deployment);
+    let serves = |set: &Object| replicas(set) > 0 && available(set) > 0;
+    !is_recreate(deployment) && bounds.unavailable < bounds.wanted && old.into_iter().any(serves)
+}
+
 /// Returns the initial replicas of a new ReplicaSet.
-pub fn first_replicas(deployment: &Object, sets: &[Object]) -> i64 {
-    let Bounds { wanted, surge, .. } = bounds(deployment);
+pub fn first_replicas(deployment: &Object, sets: &[Object], is_on_trial: bool) -> i64 {
+    let bounds = bounds(deployment);
+    let Bounds { wanted, surge, .. } = bounds;
     if is_recreate(deployment) {
         return if sets.iter().all(is_empty) { wanted } else { 0 };
     }
+
+    let is_held = is_on_trial && can_compare(deployment, sets);
     let old: i64 = sets.iter().map(replicas).sum();
-    (wanted + surge - old).clamp(0, wanted)
+    (wanted + surge - old).clamp(0, if is_held { bounds.on_trial() } else { wanted })
 }
 
-fn scale(plan: &mut Plan, deployment: &Object, set: &Object, to: i64) {
+pub fn scale(plan: &mut Plan, deployment: &Object, set: &Object, to: i64) {
     let from = replicas(set);
     if from == to {
         return;
@@ -164,6 +184,27 @@ pub fn advance(plan: &mut Plan, deployment: &Object, sets: &[Object], current: O
     }
 }
 
+/// Starts the pods of a trial, and replaces no old pod by them. `maxUnavailable` is used only if they cannot start otherwise.
+pub fn hold(plan: &mut Plan, deployment: &Object, sets: &[Object], current: &Object, is_blocked: bool) {
+    let old: Vec<&Object> = sets.iter().filter(|set| set.key != current.key).collect();
+    let bounds = bounds(deployment);
+
+    let old_total: i64 = old.iter().map(|set| replicas(set)).sum();
+    let first = (bounds.most() - old_total).min(bounds.on_trial());
+    scale(
+        plan,
+        deployment,
+        current,
+        first.max(replicas(current)).min(bounds.wanted),
+    );
+
+    let needs_room = bounds.surge == 0 || is_blocked;
+    let needed = bounds.wanted - if needs_room { bounds.unavailable } else { 0 };
+    for (set, size) in shrunk(&old, needed) {
+        scale(plan, deployment, set, size);
+    }
+}
+
 /// Returns the least sizes with which the old ReplicaSets keep `needed` pods available, the oldest first.
 fn shrunk<'a>(old: &[&'a Object], needed: i64) -> Vec<(&'a Object, i64)> {
     let mut sizes = Vec::from_iter(old.iter().map(|set| (*set, replicas(set))));
@@ -188,8 +229,13 @@ fn shrunk<'a>(old: &[&'a Object], needed: i64) -> Vec<(&'a Object, i64)> {
     sizes
 }
 
+/// Returns whether the ReplicaSets only follow the replicas now, and the rollout takes no step.
+pub fn is_frozen(deployment: &Object, sets: &[Object]) -> bool {
+    spec(deployment).paused() || is_rescaled(deployment, sets)
+}
+
 /// Returns whether the Deployment was scaled during a rollout: ReplicaSets with pods were sized for another number.
-pub fn is_rescaled(deployment: &Object, sets: &[Object]) -> bool {
+fn is_rescaled(deployment: &Object, sets: &[Object]) -> bool {
     let wanted = bounds(deployment).wanted;
     let mut active = sets.iter().filter(|set| replicas(set) > 0);
     !is_recreate(deployment) && active.any(|set| number(set, DESIRED).is_some_and(|desired| desired != wanted))

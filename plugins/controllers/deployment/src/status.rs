@@ -1,5 +1,9 @@
-//! Computes the status of a Deployment: counts, and the conditions Available, Progressing and ReplicaFailure.
-use crate::rollout::{available, bounds, replicas, set_status, spec};
+//! Computes the status of a Deployment: counts, and the conditions Available, Progressing, ReplicaFailure and Trial.
+use crate::{
+    rollout::{available, bounds, replicas, set_status, spec},
+    trial::Stage,
+};
+use rollout_model::CONDITION as TRIAL;
 use sampan_sdk::{
     controller::{Object, Plan},
     time,
@@ -10,7 +14,7 @@ use sampan_sdk::{
 const NO_DEADLINE: i64 = i32::MAX as i64;
 
 /// The conditions that this controller writes. It keeps those of others.
-const CONDITIONS: [&str; 3] = ["Available", "Progressing", "ReplicaFailure"];
+const CONDITIONS: [&str; 4] = ["Available", "Progressing", "ReplicaFailure", TRIAL];
 
 /// Returns whether the rollout is complete: all pods have the current template and are available.
 pub fn is_complete(deployment: &Object, sets: &[Object], current: Option<&Object>) -> bool {
@@ -26,6 +30,7 @@ pub struct Shown<'a> {
     /// The ReplicaSet of the current template, or the name of the one that was just created.
     pub current: Option<&'a Object>,
     pub created: Option<String>,
+    pub stage: Stage,
 }
 
 /// The pod counts of a Deployment.
@@ -39,11 +44,14 @@ struct Counts {
 impl Counts {
     fn of(shown: &Shown<'_>) -> Self {
         let statuses = || shown.sets.iter().map(set_status);
+        // Clients take a rollout for complete once only new pods are left, and these are available.
+        let unproven = shown.current.filter(|_| matches!(shown.stage, Stage::Watching { .. }));
         Counts {
             total: statuses().map(|status| status.replicas()).sum(),
             updated: shown.current.map_or(0, |set| set_status(set).replicas()),
             ready: statuses().map(|status| status.ready_replicas()).sum(),
-            available: statuses().map(|status| status.available_replicas()).sum(),
+            available: statuses().map(|status| status.available_replicas()).sum::<i64>()
+                - unproven.map_or(0, available),
         }
     }
 
@@ -90,7 +98,15 @@ pub fn report(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, now_ms: u
     let counts = Counts::of(shown);
 
     let mut conditions = vec![availability(deployment, &counts, now_ms)];
-    conditions.extend(progressing(plan, deployment, shown, &counts, now_ms));
+    let trial = trial(deployment, shown);
+    if let Some(failed) = trial.as_ref().filter(|trial| trial.status == "False") {
+        // kubectl and kstatus fail at once only for this reason.
+        let state = State::new("False", "ProgressDeadlineExceeded", &*failed.message);
+        conditions.push(condition(deployment, "Progressing", state, now_ms));
+    } else {
+        conditions.extend(progressing(plan, deployment, shown, &counts, now_ms));
+    }
+    conditions.extend(trial.map(|state| condition(deployment, TRIAL, state, now_ms)));
     conditions.extend(replica_failure(deployment, shown, now_ms));
     let known = DeploymentStatus::new(deployment.status()).conditions().iter();
     let foreign = known.filter(|known| !CONDITIONS.contains(&known.type_()));
@@ -129,6 +145,25 @@ fn availability(deployment: &Object, counts: &Counts, now_ms: u64) -> Deployment
     condition(deployment, "Available", state, now_ms)
 }
 
+/// Returns what the condition Trial says; `None` without a trial.
+fn trial<'a>(deployment: &'a Object, shown: &Shown<'_>) -> Option<State<'a>> {
+    let name = shown.current?.name();
+    Some(match &shown.stage {
+        Stage::Absent | Stage::Passed => return None,
+        Stage::Watching { failure: Some(failure) }
+        | Stage::Stopped {
+            failure: Some(failure), ..
+        } => State::new("False", failure.reason, &*failure.message),
+        Stage::Stopped { .. } => match deployment.condition(TRIAL).map(DeploymentCondition::new) {
+            Some(known) if known.status() == "False" => State::new("False", known.reason(), known.message()),
+            _ => State::new("False", "Stopped", format!("ReplicaSet \"{name}\" was stopped.")),
+        },
+        Stage::Comparing { .. } | Stage::Watching { .. } => {
+            State::new("Unknown", "Running", format!("ReplicaSet \"{name}\" is on trial."))
+        }
+    })
+}
+
 /// Returns the condition ReplicaFailure of the current ReplicaSet, or else of another one.
 fn replica_failure(deployment: &Object, shown: &Shown<'_>, now_ms: u64) -> Option<DeploymentConditionBuilder> {
     let mut sets = shown.current.into_iter().chain(shown.sets);
@@ -151,7 +186,9 @@ fn progressing(
     }
 
     let deadline_ms = u64::try_from(seconds).unwrap_or(0).saturating_mul(1000);
+    // The failure of a trial ends with that trial, unlike a missed deadline.
     let known = deployment.condition("Progressing").map(DeploymentCondition::new);
+    let known = known.filter(|_| !deployment.has_condition(TRIAL, "False"));
     let was = known.map_or("", DeploymentCondition::reason);
     let name = shown.current.map_or_else(|| deployment.name(), Object::name);
     let unchanged = || known.map(DeploymentCondition::to_builder);
@@ -169,19 +206,25 @@ fn progressing(
         )));
     }
 
-    if is_complete(deployment, shown.sets, shown.current) {
+    let is_on_trial = matches!(shown.stage, Stage::Comparing { .. } | Stage::Watching { .. });
+    if !is_on_trial && is_complete(deployment, shown.sets, shown.current) {
         let message = format!("ReplicaSet \"{name}\" has successfully progressed.");
         return Some(changed(State::new("True", "NewReplicaSetAvailable", message)));
     }
     // A completed rollout stays complete, even if pods fail later.
-    if was == "NewReplicaSetAvailable" && counts.total == counts.updated && shown.created.is_none() {
+    if was == "NewReplicaSetAvailable" && counts.total == counts.updated && shown.created.is_none() && !is_on_trial {
         return unchanged();
     }
 
-    let better = counts.are_better_than(&Counts::known(deployment));
+    let better = matches!(shown.stage, Stage::Passed) || counts.are_better_than(&Counts::known(deployment));
     if let Some(state) = progress(shown, was, better, name) {
         plan.requeue_after(&deployment.key, deadline_ms);
         return Some(changed(state).last_update_time(time::format(now_ms)));
+    }
+
+    // The patience may be longer than the deadline.
+    if matches!(shown.stage, Stage::Comparing { .. }) && shown.current.is_some_and(|set| available(set) > 0) {
+        return unchanged();
     }
 
     let since = known

@@ -9,15 +9,17 @@ mod hints;
 mod mirroring;
 mod slices;
 mod subsets;
+mod trials;
 
 use endpoint::Endpoint;
 use sampan_sdk::{
     Value,
-    controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    controller::{Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description},
     pod_model::well_known::{SERVICE_NAME, SLICE_MANAGED_BY as MANAGED_BY, ZONE},
     views::{PodSpec, ServiceSpec},
 };
 use std::collections::BTreeMap;
+use trials::{REPLICA_SETS, Trials};
 
 /// The resource of EndpointSlices.
 const SLICES: &str = "endpointslices.discovery.k8s.io";
@@ -61,7 +63,12 @@ impl Controller for Endpoints {
             Watch::Owns(ENDPOINTS),
             Watch::For(ENDPOINTS),
             Watch::Selected("pods"),
+            Watch::Selected(REPLICA_SETS),
         ]
+    }
+
+    fn predicates() -> Vec<Predicate> {
+        vec![Predicate::labels(REPLICA_SETS, rollout_model::TRIAL)]
     }
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
@@ -99,8 +106,11 @@ type Groups = BTreeMap<GroupKey, Vec<Endpoint>>;
 fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     let object = snapshot.get(&Key::new(ENDPOINTS, &service.key.namespace, service.name()));
     let selector = ServiceSpec::new(service.spec()).selector();
+    let mut trials = Trials::default();
     let (wanted, manager) = if !selector.is_empty() {
-        let mut wanted = of_pods(service, snapshot);
+        let pods = selected_pods(service, snapshot);
+        trials = Trials::of(&service.key.namespace, &pods, snapshot);
+        let mut wanted = of_pods(service, &pods, snapshot);
         subsets::write(plan, service, &wanted, object.as_ref());
         hints::assign(plan, service, &mut wanted, snapshot);
         add_placeholders(service, &mut wanted);
@@ -112,7 +122,7 @@ fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     let mut existing = snapshot.list(&Query::owned(SLICES, service));
     let is_own = |by: &Value| OWN_NAMES.iter().any(|own| by == *own);
     existing.retain(|slice| slice.labels().get(MANAGED_BY).is_some_and(is_own) && !slice.is_deleting());
-    slices::arrange(plan, service, manager, wanted, existing);
+    slices::arrange(plan, service, manager, &trials, wanted, existing);
 }
 
 /// Adds an empty group for each address family without endpoints. Its slice tells clients that the Service has been handled.
@@ -129,22 +139,25 @@ fn add_placeholders(service: &Object, wanted: &mut Groups) {
     }
 }
 
-/// Returns the endpoints of the pods that a Service selects.
-fn of_pods(service: &Object, snapshot: &dyn Snapshot) -> Groups {
+/// Returns the pods that are endpoints of a Service.
+fn selected_pods(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
     let selector = ServiceSpec::new(service.spec()).selector();
     let taken = Query::in_namespace("pods", &service.key.namespace).matching_labels(selector.json());
+    let mut pods = snapshot.list(&taken.only(POD));
+    pods.retain(endpoint::belongs);
+    pods
+}
 
+/// Returns the endpoints of a Service's pods.
+fn of_pods(service: &Object, pods: &[Object], snapshot: &dyn Snapshot) -> Groups {
     let mut zones = BTreeMap::new();
     let mut wanted = Groups::new();
-    for pod in snapshot.list(&taken.only(POD)) {
-        if !endpoint::belongs(&pod) {
-            continue;
-        }
-        let ports = endpoint::ports(service, &pod).to_string();
+    for pod in pods {
+        let ports = endpoint::ports(service, pod).to_string();
         let node = PodSpec::new(pod.spec()).node_name();
         let zone = zones.entry(node.to_owned()).or_insert_with(|| zone_of(node, snapshot));
-        for (family, address) in endpoint::addresses(service, &pod) {
-            let endpoint = Endpoint::new(service, &pod, address, zone.as_deref());
+        for (family, address) in endpoint::addresses(service, pod) {
+            let endpoint = Endpoint::new(service, pod, address, zone.as_deref());
             let ports = ports.clone();
             wanted.entry(GroupKey { family, ports }).or_default().push(endpoint);
         }

@@ -1,6 +1,6 @@
 //! Distributes endpoints over slices with few writes. Endpoints stay in their slice; new ones are added to slices that
 //! change anyway, then to those with space, then to new ones. A slice whose ports are no longer wanted serves as a new one.
-use crate::{GroupKey, Groups, MANAGED_BY, SERVICE_NAME, SLICES, endpoint::Endpoint};
+use crate::{GroupKey, Groups, MANAGED_BY, SERVICE_NAME, SLICES, endpoint::Endpoint, trials::Trials};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan},
@@ -22,8 +22,30 @@ struct Held {
     changed: bool,
 }
 
+/// The source of the labels and annotations of a Service's slices.
+struct Metadata<'a> {
+    labels: Map<String, Value>,
+    trials: &'a Trials,
+}
+
+impl Metadata<'_> {
+    /// Returns the patch of the metadata of a slice that gets these endpoints.
+    fn patch(&self, slice: &Object, endpoints: &[Value]) -> Value {
+        let mut patch = json!({"labels": replacing(slice, self.labels.clone())});
+        self.trials.annotate(&mut patch, endpoints, Some(slice));
+        patch
+    }
+}
+
 /// Brings the slices of a Service to the desired state.
-pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Groups, existing: Vec<Object>) {
+pub fn arrange(
+    plan: &mut Plan,
+    service: &Object,
+    manager: &str,
+    trials: &Trials,
+    mut wanted: Groups,
+    existing: Vec<Object>,
+) {
     let mut held: BTreeMap<GroupKey, Vec<Object>> = BTreeMap::new();
     let mut spare = Vec::new();
     for slice in existing {
@@ -34,20 +56,21 @@ pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Gro
     }
 
     let labels = labels(service, manager);
+    let metadata = Metadata { labels, trials };
     while let Some((group_key, endpoints)) = wanted.pop_first() {
         let slices = held.remove(&group_key).unwrap_or_default();
         let unplaced = if endpoints.is_empty() {
-            keep_placeholder(plan, &labels, &slices)
+            keep_placeholder(plan, &metadata, &slices)
         } else {
-            fill(plan, &labels, endpoints, slices)
+            fill(plan, &metadata, endpoints, slices)
         };
         for endpoints in unplaced {
             let reused = spare
                 .iter()
                 .position(|slice| EndpointSlice::new(&slice.json).address_type() == group_key.family);
             match reused.map(|at| spare.remove(at)) {
-                Some(slice) => reuse(plan, &slice, &labels, &group_key, &endpoints),
-                None => create(plan, service, &labels, &group_key, &endpoints),
+                Some(slice) => reuse(plan, &slice, &metadata, &group_key, &endpoints),
+                None => create(plan, service, &metadata, &group_key, &endpoints),
             }
         }
     }
@@ -55,12 +78,11 @@ pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Gro
 }
 
 /// Leaves exactly one slice, without endpoints. Returns the endpoints of each slice that is missing.
-fn keep_placeholder(plan: &mut Plan, labels: &Map<String, Value>, slices: &[Object]) -> Vec<Vec<Value>> {
+fn keep_placeholder(plan: &mut Plan, metadata: &Metadata<'_>, slices: &[Object]) -> Vec<Vec<Value>> {
     let Some((kept, others)) = slices.split_first() else {
         return vec![Vec::new()];
     };
-    let labels = replacing(kept, labels.clone());
-    plan.patch(kept, json!({"metadata": {"labels": labels}, "endpoints": []}));
+    plan.patch(kept, json!({"metadata": metadata.patch(kept, &[]), "endpoints": []}));
     others.iter().for_each(|slice| plan.delete(slice));
     Vec::new()
 }
@@ -78,7 +100,7 @@ fn group_key(slice: &Object) -> Option<GroupKey> {
 }
 
 /// Brings the slices of a group of endpoints to the desired state. Returns the endpoints of each slice that is missing.
-fn fill(plan: &mut Plan, labels: &Map<String, Value>, wanted: Vec<Endpoint>, slices: Vec<Object>) -> Vec<Vec<Value>> {
+fn fill(plan: &mut Plan, metadata: &Metadata<'_>, wanted: Vec<Endpoint>, slices: Vec<Object>) -> Vec<Vec<Value>> {
     let needed = wanted.len().div_ceil(MAX_ENDPOINTS);
     let order: Vec<String> = wanted.iter().map(|endpoint| identity(&endpoint.json)).collect();
     let mut missing: BTreeMap<String, Value> = wanted.into_iter().map(|one| (identity(&one.json), one.json)).collect();
@@ -112,7 +134,7 @@ fn fill(plan: &mut Plan, labels: &Map<String, Value>, wanted: Vec<Endpoint>, sli
             held.endpoints.push(endpoint);
         }
     }
-    held.iter().for_each(|held| update(plan, held, labels));
+    held.iter().for_each(|held| update(plan, held, metadata));
 
     let mut unplaced = Vec::new();
     while rest.peek().is_some() {
@@ -121,39 +143,40 @@ fn fill(plan: &mut Plan, labels: &Map<String, Value>, wanted: Vec<Endpoint>, sli
     unplaced
 }
 
-fn reuse(plan: &mut Plan, slice: &Object, labels: &Map<String, Value>, group_key: &GroupKey, endpoints: &[Value]) {
+fn reuse(plan: &mut Plan, slice: &Object, metadata: &Metadata<'_>, group_key: &GroupKey, endpoints: &[Value]) {
     let ports: Value = serde_json::from_str(&group_key.ports).unwrap_or_default();
-    let labels = replacing(slice, labels.clone());
     plan.patch(
         slice,
-        json!({"metadata": {"labels": labels}, "endpoints": endpoints, "ports": ports}),
+        json!({"metadata": metadata.patch(slice, endpoints), "endpoints": endpoints, "ports": ports}),
     );
 }
 
-fn create(plan: &mut Plan, service: &Object, labels: &Map<String, Value>, group_key: &GroupKey, endpoints: &[Value]) {
+fn create(plan: &mut Plan, service: &Object, metadata: &Metadata<'_>, group_key: &GroupKey, endpoints: &[Value]) {
     let ports: Value = serde_json::from_str(&group_key.ports).unwrap_or_default();
     let namespace = &service.key.namespace;
-    let slice = json!({
+    let mut slice = json!({
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
-        "metadata": {"generateName": format!("{}-", service.name()), "namespace": namespace, "labels": labels,
+        "metadata": {"generateName": format!("{}-", service.name()), "namespace": namespace, "labels": metadata.labels,
             "ownerReferences": [service.controller_owner_ref()]},
         "addressType": group_key.family,
         "endpoints": endpoints,
         "ports": ports,
     });
+    metadata
+        .trials
+        .annotate(&mut slice[EndpointSlice::METADATA], endpoints, None);
     plan.create(SLICES, namespace, slice);
 }
 
 /// Writes the endpoints and labels of a slice, or deletes the slice if it has no endpoints left.
-fn update(plan: &mut Plan, held: &Held, labels: &Map<String, Value>) {
+fn update(plan: &mut Plan, held: &Held, metadata: &Metadata<'_>) {
     if held.endpoints.is_empty() {
         return plan.delete(&held.slice);
     }
-    let labels = replacing(&held.slice, labels.clone());
     plan.patch(
         &held.slice,
-        json!({"metadata": {"labels": labels}, "endpoints": held.endpoints}),
+        json!({"metadata": metadata.patch(&held.slice, &held.endpoints), "endpoints": held.endpoints}),
     );
 }
 

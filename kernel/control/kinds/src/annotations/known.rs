@@ -28,6 +28,10 @@ pub const OWN: &[(&str, &str)] = &[
     (well_known::PROXY, "Service"),
     (well_known::RESTART_ON_CHANGE, "Deployment, StatefulSet, DaemonSet"),
     (well_known::SAMPLE_SECONDS, "HorizontalPodAutoscaler"),
+    (rollout_model::JUDGE, "Deployment"),
+    (rollout_model::PATIENCE, "Deployment"),
+    (rollout_model::MAX_LATENCY, "Deployment"),
+    (rollout_model::PROMOTE, "Deployment"),
     (well_known::MOVE_TO, "PersistentVolume"),
     ("backup.sampan.dev/live", "PersistentVolumeClaim"),
     // The cluster writes these.
@@ -43,6 +47,7 @@ pub const OWN: &[(&str, &str)] = &[
     ("federation.sampan.dev/retains", ANY),
     ("federation.sampan.dev/secret-version", ANY),
     ("import.sampan.dev/cause", ANY),
+    (rollout_model::MARKS, ANY),
     ("sampan.dev/builtin", ANY),
     (well_known::CONFIG_VERSIONS, ANY),
     ("sampan.dev/gateway-annotations", ANY),

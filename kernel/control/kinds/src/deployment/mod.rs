@@ -43,6 +43,11 @@ fn validate_client(stored: Option<&Document>, object: &Document, causes: &mut Ca
 
     let is_empty = is_empty_selector(object.get(Deployment::SPEC).selector().json());
     causes.add_if(is_empty, "spec.selector", "is empty: name the labels of the pods");
+
+    let annotation = |key: &str| object.metadata.annotations.get(key).map(String::as_str);
+    if let Err((key, message)) = rollout_model::Settings::read(annotation) {
+        causes.add(format_args!("metadata.annotations[{key}]"), message);
+    }
 }
 
 fn only_for_rolling_update(field: &str, strategy: DeploymentStrategy<'_>, causes: &mut Causes) {
@@ -83,6 +88,25 @@ mod tests {
         let object = json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": "a"}, "spec": spec});
         let causes = manifest(object.to_string().as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
         causes.into_iter().map(|cause| (cause.field, cause.message)).collect()
+    }
+
+    #[test]
+    fn a_misspelt_setting_of_the_trial_is_refused() {
+        let labels = json!({"app": "a"});
+        let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+        for (key, good, bad) in [
+            (rollout_model::JUDGE, "false", "off"),
+            (rollout_model::PATIENCE, "60", "1m"),
+            (rollout_model::MAX_LATENCY, "500", "0"),
+        ] {
+            let is_refused = |value: &str| {
+                let object = json!({"apiVersion": "apps/v1", "kind": "Deployment",
+                    "metadata": {"name": "a", "annotations": {key: value}},
+                    "spec": {"selector": {"matchLabels": labels}, "template": template}});
+                manifest(object.to_string().as_bytes()).is_err()
+            };
+            assert_eq!([good, bad].map(is_refused), [false, true], "{key}");
+        }
     }
 
     #[test]
