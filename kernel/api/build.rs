@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "sampan/v1/images.proto",
         "sampan/v1/planning.proto",
         "sampan/v1/history.proto",
+        "sampan/v1/rollouts.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);

@@ -64,6 +64,9 @@ fn create_objects(cluster: &Cluster) {
         "hang --rule=hang/*=odd:1",
         "cut --rule=cut/*=odd:2",
         "typo --rule=typo/*=typo:80",
+        "main --rule=split/*=good:80",
+        "canary --rule=split/*=typo:80 --annotation=nginx.ingress.kubernetes.io/canary=true \
+         --annotation=nginx.ingress.kubernetes.io/canary-weight=70",
         "login --rule=login/*=good:80 --annotation=nginx.ingress.kubernetes.io/auth-url=http://127.0.0.1.invalid/",
         "closed --rule=closed/*=good:80 --annotation=nginx.ingress.kubernetes.io/whitelist-source-range=192.0.2.0/24",
     ] {
@@ -92,6 +95,7 @@ fn lasting_failures_are_problems_until_they_end() {
     };
     let expected = [
         "Ingress default/typo: RequestsFail: requests for typo/ get status 502: no endpoint of this path's Service accepts connections",
+        "requests for split/ get status 502: no endpoint of this path's Service accepts connections; they go to the Service default/typo",
         "Service default/typo: EndpointFails: ",
         "Ingress default/login: RequestsFail: requests for login/ get status 500: the authentication server",
         "Ingress default/hang: RequestsFail: requests for hang/ get no answer before their clients give up",
@@ -103,7 +107,7 @@ fn lasting_failures_are_problems_until_they_end() {
     ];
     let status = || {
         lookups(([a, b, c, 1], 53).into(), "outside.invalid")().unwrap_err();
-        ask(&["typo", "login", "hang", "cut", "closed", "unknown"])
+        ask(&["typo", "split", "login", "hang", "cut", "closed", "unknown"])
     };
     let found = test_support::until!(let found = status(); expected.iter().all(|text| found.contains(text)),
         within 2 * TIMEOUT, every 1000 ms, "problems are missing: {found}");
@@ -112,7 +116,7 @@ fn lasting_failures_are_problems_until_they_end() {
     cluster.ok(r#"patch service typo --type=merge -p {"spec":{"ports":[{"port":80,"targetPort":80}]}}"#);
     cluster.ok("exec web -- busybox rm /data/full");
     for objects in [
-        "ingress old login hang cut",
+        "ingress old main canary login hang cut",
         "pod crash",
         "configmap kube-dns -n kube-system",
     ] {

@@ -14,9 +14,11 @@
 //! | `node_clients` | the connections and tunnels to nodes, which several subjects use |
 //! | `volumes` | the files of claims, moves between nodes, and where a pod's volumes let it run |
 //! | `pod_metrics` | the samples for autoscalers |
+//! | `rollouts` | how the pods of rollouts on trial answer |
 //! | `aggregation` | extension servers |
 //! | `planning` | the effects of a change, tried in a fork of the state |
 //! | `history` | the journal of who changed which object |
+//! | `undo` | takes back a change or a deletion of the journal |
 //! | `loops` | the native loops that keep what a cluster needs without any plugin |
 //! | `own_objects` | what several subjects write: the Cluster object, the first classes, conditions |
 //! | `migrations` | all code that rewrites what earlier versions have stored |
@@ -35,8 +37,10 @@ mod own_objects;
 mod planning;
 mod plugins;
 mod pod_metrics;
+mod rollouts;
 mod server;
 mod status;
+mod undo;
 mod volumes;
 
 pub use error::{PendingRepair, StartError};

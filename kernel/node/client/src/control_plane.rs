@@ -202,6 +202,10 @@ impl ControlPlane {
         NodesClient::new(self.channel())
     }
 
+    pub fn rollouts(&self) -> rpc::rollouts_client::RolloutsClient<Channel> {
+        rpc::rollouts_client::RolloutsClient::new(self.channel())
+    }
+
     pub fn trust(&self) -> TrustClient<Channel> {
         TrustClient::new(self.channel()).max_decoding_message_size(MAX_MESSAGE)
     }

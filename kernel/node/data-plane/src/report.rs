@@ -40,6 +40,8 @@ pub enum Event {
     OverlayEnded,
     /// This node has begun to answer for an address.
     Announced(IpAddr),
+    /// The counts of all rollouts on trial.
+    Trials(Vec<rollout_model::Report>),
 }
 
 /// The state of the worker.

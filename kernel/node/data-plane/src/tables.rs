@@ -12,6 +12,7 @@ use crate::{
     held::HeldService,
 };
 use ipnet::IpNet;
+use rollout_model::Mark;
 use sampan_node_plugins::{
     ingress::{Authority, HostKey, ListenerProtocol, Pool, Reference, Route, RouteKey, VirtualHost},
     network::Protocol,
@@ -88,6 +89,8 @@ tables! {
     Filters "filters": String => FilterSettings;
     /// The Services that a request can wake, as `default/web`.
     HeldServices "held-services": String => HeldService;
+    /// The rollouts on trial in an EndpointSlice, by its Service, as `default/web`, and its name.
+    Trials "trials": (String, String) => Vec<Mark>;
     /// With a listener.
     Ports "ports": SocketAddr => PortTarget;
     /// The addresses of load balancers that are on this node's links.

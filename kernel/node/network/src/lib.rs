@@ -4,7 +4,7 @@
 //! [`PreparedNetwork`] is the network before any server is contacted, [`Network`] the running one. [`interfaces`]
 //! connects pods, the `controller` passes `objects` to the `plugins`, `host_network` applies their plans
 //! to the [`datapath`], `waking` holds connections to workloads without replicas, [`trace`] explains the path of a packet.
-//! `addresses`, `overlay`, [`dns`], `ingress` and `node_ports` write the rows that the data plane serves from.
+//! `addresses`, `overlay`, [`dns`], `ingress`, `trials` and `node_ports` write the rows that the data plane serves from.
 mod addresses;
 mod avoidance;
 mod compare;
@@ -40,6 +40,7 @@ mod tampering;
 #[cfg(test)]
 mod testing;
 pub mod trace;
+mod trials;
 mod waking;
 
 pub use addresses::machine::list as machine_addresses;

@@ -20,6 +20,7 @@ use crate::{
         isolation::{Isolation, Rules},
     },
     trace::{Packet, PacketLocation, TraceStep},
+    trials,
 };
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
@@ -29,7 +30,7 @@ use sampan_api::{
     views::PodStatus,
 };
 use sampan_client::{BatchWriter, ControlPlane, FailureSource, Failures};
-use sampan_data_plane::{DataPlane, tables::Settings};
+use sampan_data_plane::{DataPlane, Event, tables::Settings};
 use sampan_node_plugins::{PluginHost, ipam::Pod, network::Protocol};
 use sampan_overlay::PeerStatus;
 use sampan_tasks::supervision::spawn_loop;
@@ -153,6 +154,7 @@ impl PreparedNetwork {
         ));
         let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
 
+        spawn_loop(trials::forward_reports(self.data_plane.events(), plane.clone()));
         let names = self.start_data_plane(config, writer, &inputs)?;
 
         let subscribers = WatchSubscribers::new(&config.name, events, names, self.host_network.gateways());
@@ -270,8 +272,8 @@ fn forward_reports(
                     ControllerEvent::Avoided(status.avoided)
                 }
                 event = events.recv() => match event {
+                    Ok(Event::Trials(_)) | Err(RecvError::Lagged(_)) => continue,
                     Ok(event) => ControllerEvent::DataPlane(event),
-                    Err(RecvError::Lagged(_)) => continue,
                     Err(RecvError::Closed) => return,
                 },
             };

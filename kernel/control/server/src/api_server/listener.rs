@@ -10,6 +10,7 @@ use crate::{
     node_clients::tunnels::TunnelsService,
     nodes::{image_sources::ImageSources, runtime::Runtime, service::Nodes},
     plugins::service::Plugins,
+    rollouts::Rollouts,
     status::service::Cluster,
     volumes::service::Volumes,
 };
@@ -18,8 +19,8 @@ use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
     image_sources_server::ImageSourcesServer, keys_server::KeysServer, membership_server::MembershipServer,
     nodes_server::NodesServer, objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer,
-    plugins_server::PluginsServer, runtime_server::RuntimeServer, trust_server::TrustServer,
-    tunnels_server::TunnelsServer, volumes_server::VolumesServer,
+    plugins_server::PluginsServer, rollouts_server::RolloutsServer, runtime_server::RuntimeServer,
+    trust_server::TrustServer, tunnels_server::TunnelsServer, volumes_server::VolumesServer,
 };
 use sampan_auth::revocation::TrustService;
 use sampan_objects::{
@@ -57,6 +58,7 @@ pub struct Services {
     pub membership: Membership,
     pub certificates: Certificates,
     pub image_sources: ImageSources,
+    pub rollouts: Rollouts,
     pub keys: Keys,
     pub peers: PeersService,
     pub nodes: Nodes,
@@ -155,6 +157,7 @@ fn routes(services: Services) -> (Routes, Routes) {
         .add_service(NodesServer::new(services.nodes).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(TunnelsServer::new(services.tunnels).max_decoding_message_size(sampan_tunnel::MAX_MESSAGE_BYTES))
         .add_service(ImageSourcesServer::new(services.image_sources))
+        .add_service(RolloutsServer::new(services.rollouts))
         .add_service(KeysServer::new(services.keys))
         .add_service(TrustServer::new(services.trust))
         .add_service(VolumesServer::new(services.volumes))

@@ -6,7 +6,7 @@ use crate::{
     loops::{flow_control, identity_lease, kept_objects, kube_dns, owned_hosts, quota_status, system_objects},
     membership, migrations,
     plugins::builtins,
-    pod_metrics,
+    pod_metrics, rollouts,
 };
 use sampan_auth::{authorization::roles, revocation};
 use sampan_replica::leader_loop::LeaderLoop;
@@ -88,7 +88,7 @@ fn for_credentials(parts: &Parts<'_>) -> Tasks {
     ]
 }
 
-/// Starts the tasks that keep the built-in plugins, and sample the metrics that the autoscaler reads.
+/// Starts the tasks that keep the built-in plugins, and collect the metrics and answers that controllers read.
 fn for_plugins(parts: &Parts<'_>) -> Tasks {
     let replica = || parts.replica.clone();
     let closing = || parts.lifecycle.closing.clone();
@@ -106,5 +106,11 @@ fn for_plugins(parts: &Parts<'_>) -> Tasks {
     let adapters = aggregation::AdapterClient(parts.admission.webhooks.clone());
     let samples = parts.controllers.samples.clone();
     let sampling = pod_metrics::run(parts.nodes.clone(), adapters, samples, closing());
-    vec![spawn_loop(updating), spawn_loop(storing), spawn_loop(sampling)]
+    let trials = rollouts::follow(parts.controllers.trials.clone(), parts.nodes.clone(), closing());
+    vec![
+        spawn_loop(updating),
+        spawn_loop(storing),
+        spawn_loop(sampling),
+        spawn_loop(trials),
+    ]
 }

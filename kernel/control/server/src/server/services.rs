@@ -19,11 +19,13 @@ use crate::{
         service::{PluginWriter, Plugins, follow_plugins},
         supervisor::Policies,
     },
+    rollouts::Rollouts,
     status::{server_clocks::keep_time, servers::ServerStatus, service::Cluster},
+    undo::Undo,
     volumes::{mover::move_volumes, service::Volumes},
 };
 use sampan_admission::Admission;
-use sampan_api::rpc::{history_server::HistoryServer, planning_server::PlanningServer};
+use sampan_api::rpc::{history_server::HistoryServer, planning_server::PlanningServer, undo_server::UndoServer};
 use sampan_auth::{
     audit::AuditLog,
     authentication::Authenticator,
@@ -82,7 +84,7 @@ impl Parts<'_> {
         }
     }
 
-    /// Returns the routes of the services that only read the history, or work on forks.
+    /// Returns the routes of the services that work with the history, or on forks.
     pub fn inspection(&self, history: History) -> Routes {
         let blueprint = Blueprint {
             replica: self.replica.clone(),
@@ -94,17 +96,25 @@ impl Parts<'_> {
             authenticator: self.authenticator.clone(),
             generation: self.authority.generation.clone(),
         };
-        let planning = PlanningServer::new(Planning::new(blueprint, self.lifecycle.serving.clone()));
+        let planning = Arc::new(Planning::new(blueprint, self.lifecycle.serving.clone()));
+        let undo = Undo {
+            history: history.clone(),
+            planning: planning.clone(),
+            writer: self.writer(),
+            nodes: self.nodes.clone(),
+        };
+        let planning = PlanningServer::from_arc(planning);
         Routes::new(HistoryServer::new(history))
+            .add_service(UndoServer::new(undo))
             .add_service(planning.max_decoding_message_size(crate::planning::MAX_REQUEST_BYTES))
     }
 
-    pub fn services(&self, further: Routes) -> Services {
+    pub fn services(&self, further: Routes, history: History) -> Services {
         let resources = Arc::<ExtensionResources>::default();
         Services {
             further,
             objects: Arc::new(self.objects(resources.clone())),
-            cluster: self.cluster(),
+            cluster: self.cluster(history),
             runtime: self.runtime(),
             extensions: Extensions {
                 replica: self.replica.clone(),
@@ -126,6 +136,11 @@ impl Parts<'_> {
                 nodes: self.nodes.clone(),
             },
             image_sources: ImageSources::new(self.replica.clone(), self.peers.clone()),
+            rollouts: Rollouts {
+                replica: self.replica.clone(),
+                peers: self.peers.clone(),
+                store: self.controllers.trials.clone(),
+            },
             plugins: self.plugins(),
             keys: self.key_service(),
             trust: self.trust(),
@@ -165,34 +180,39 @@ impl Parts<'_> {
         tasks
     }
 
-    fn objects(&self, extensions: Arc<ExtensionResources>) -> Objects {
+    fn writer(&self) -> Writer {
         let kinds = Arc::new(Kinds {
             replica: self.replica.clone(),
             converters: self.admission.converters.clone(),
         });
+        Writer {
+            replica: self.replica.clone(),
+            kinds,
+            admission: self.admission.clone(),
+            plugins: Box::new(PluginWriter {
+                replica: self.replica.clone(),
+                engine: self.engine.clone(),
+                plugin_source: self.config.plugin_source.clone(),
+                builtins_stored: Default::default(),
+            }),
+            authenticator: self.authenticator.clone(),
+            generation: self.authority.generation.clone(),
+        }
+    }
+
+    fn objects(&self, extensions: Arc<ExtensionResources>) -> Objects {
+        let writer = self.writer();
         Objects {
             reader: Arc::new(Reader {
                 replica: self.replica.clone(),
-                kinds: kinds.clone(),
+                kinds: writer.kinds.clone(),
                 peers: self.peers.clone(),
                 liveness: self.liveness.clone(),
                 nodes: self.nodes.clone(),
                 pages: Default::default(),
                 watches: Watches::new(self.replica.clone(), self.lifecycle.serving.clone()),
             }),
-            writer: Writer {
-                replica: self.replica.clone(),
-                kinds,
-                admission: self.admission.clone(),
-                plugins: Box::new(PluginWriter {
-                    replica: self.replica.clone(),
-                    engine: self.engine.clone(),
-                    plugin_source: self.config.plugin_source.clone(),
-                    builtins_stored: Default::default(),
-                }),
-                authenticator: self.authenticator.clone(),
-                generation: self.authority.generation.clone(),
-            },
+            writer,
             discovery: Discovery {
                 replica: self.replica.clone(),
                 extensions,
@@ -286,7 +306,7 @@ impl Parts<'_> {
         }
     }
 
-    fn cluster(&self) -> Cluster {
+    fn cluster(&self, history: History) -> Cluster {
         let files = self.authority.files();
         let cluster_name = &self.config.cluster_name;
         let snapshots = |schedule| Snapshots::new(schedule, files.clone(), cluster_name, self.peers.own());
@@ -302,6 +322,7 @@ impl Parts<'_> {
                 liveness: self.liveness.clone(),
                 build: self.config.build.clone(),
                 snapshots: self.config.snapshots.clone().map(snapshots),
+                history,
                 data: self.config.data.clone(),
             }),
             accounts: self.authenticator.accounts.clone(),

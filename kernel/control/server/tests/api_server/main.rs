@@ -43,6 +43,7 @@ mod resizing;
 mod revoking;
 mod role_aggregation;
 mod roles;
+mod rollouts;
 mod round_trips;
 mod services;
 mod spelling;

@@ -67,4 +67,6 @@ pub struct RequestContext {
     pub started: Instant,
     /// The backend that the client's cookie names, and later the one that has answered.
     pub backend: Option<SocketAddr>,
+    /// The number of the route's target, once that is chosen.
+    pub target: Option<usize>,
 }

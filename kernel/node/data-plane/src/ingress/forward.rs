@@ -5,6 +5,7 @@ use super::{
     activity::ActivityTimer,
     backend_tls,
     body::Body,
+    draw::Draw,
     exchange::UpstreamError,
     forward_error::ForwardError,
     headers::{self, PreparedHeaders},
@@ -74,10 +75,15 @@ impl Proxy {
         how: &Forwarding<'_>,
     ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
         let backends = self.backends(routing, pool).await?;
-        let mut backends = if how.is_login {
-            self.reachable_in_order(routing, &backends, how.preferred, true)?
+        let (preferred, mut draw) = if routing.trials.is_empty() {
+            (how.preferred, None)
         } else {
-            self.allowed_in_order(routing, pool, &backends, how.preferred)?
+            Draw::choose((routing, &self.routing), pool, &backends, &request, how.preferred)
+        };
+        let mut backends = if how.is_login {
+            self.reachable_in_order(routing, &backends, preferred, true)?
+        } else {
+            self.allowed_in_order(routing, pool, &backends, preferred)?
         };
         if !backends.iter().all(|one| self.is_in_cluster_ranges(one)) {
             count_hop(request.headers_mut())?;
@@ -91,25 +97,29 @@ impl Proxy {
         let mut failure = ForwardError::Unreached;
         while let Some(backend) = backends.pop_front() {
             let may_repeat = is_repeatable && repeats < MAX_REPEATS;
+            let draw = draw.take().filter(|draw| draw.backend == backend.address);
             let result = tokio::select! {
                 biased;
                 // A backend that has closed one unused connection has probably closed the others.
                 result = backend.send(&self.certificates, &self.timeouts, &mut request, how.client, repeats == 0) => result,
-                error = self.given_up(backend, may_repeat.then_some(&backends), how, upload.as_deref()) => Err(error),
+                error = self.given_up(backend, may_repeat.then_some(&backends), how, upload.as_deref(), draw.as_deref()) => Err(error),
             };
+
+            let is_incomplete = result.is_err() && upload.as_deref().is_some_and(ActivityTimer::has_failed);
+            match draw {
+                Some(draw) if is_incomplete => draw.discard(),
+                Some(draw) => draw.finish(&result),
+                None => {}
+            }
 
             match result {
                 Ok(response) => {
                     backend.outcomes.succeeded();
                     return Ok((response, backend.address));
                 }
-                Err(_) if upload.as_deref().is_some_and(ActivityTimer::has_failed) => {
-                    return Err(ForwardError::Incomplete);
-                }
+                Err(_) if is_incomplete => return Err(ForwardError::Incomplete),
                 Err(UpstreamError::Late) => {
-                    self.metrics.count(IngressCounter::Late);
-                    self.count_failure(pool, backend, "it does not answer in time");
-                    tracing::debug!(pool, backend = %backend.address, "a backend did not answer in time");
+                    self.count_late(pool, backend);
                     return Err(ForwardError::Late);
                 }
                 Err(UpstreamError::Unsent(error)) => {
@@ -119,9 +129,7 @@ impl Proxy {
                     }
                 }
                 Err(error) => {
-                    self.metrics.count(IngressCounter::Broken);
-                    self.count_failure(pool, backend, &error.to_string());
-                    tracing::debug!(pool, backend = %backend.address, %error, "a backend did not answer");
+                    self.count_broken(pool, backend, &error);
                     if let UpstreamError::Invalid(why) = error {
                         return Err(ForwardError::Invalid(why));
                     }
@@ -189,6 +197,18 @@ impl Proxy {
         self.failures.record(&backend.outcomes, &subject, cause);
     }
 
+    fn count_late(&self, pool: &str, backend: &Upstream) {
+        self.metrics.count(IngressCounter::Late);
+        self.count_failure(pool, backend, "it does not answer in time");
+        tracing::debug!(pool, backend = %backend.address, "a backend did not answer in time");
+    }
+
+    fn count_broken(&self, pool: &str, backend: &Upstream, error: &UpstreamError) {
+        self.metrics.count(IngressCounter::Broken);
+        self.count_failure(pool, backend, &error.to_string());
+        tracing::debug!(pool, backend = %backend.address, %error, "a backend did not answer");
+    }
+
     pub fn count_unreached(&self, pool: &str, backend: &Upstream, error: &BoxError) {
         self.metrics.count(IngressCounter::Unreached);
         self.count_failure(pool, backend, &error.to_string());
@@ -208,6 +228,7 @@ impl Proxy {
         others: Option<&VecDeque<&Upstream>>,
         how: &Forwarding<'_>,
         upload: Option<&ActivityTimer>,
+        draw: Option<&Draw<'_>>,
     ) -> UpstreamError {
         let started = Instant::now();
         let mut now = started;
@@ -218,6 +239,10 @@ impl Proxy {
                 return UpstreamError::Late;
             }
             sleep_until(now + left.min(SILENCE_CHECK_INTERVAL)).await;
+            if let Some(draw) = draw {
+                draw.check_time();
+            }
+
             let avoided = self.routing.read().avoided.clone();
             let own = avoided.of(backend.address.ip());
             if others

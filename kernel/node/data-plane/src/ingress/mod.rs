@@ -19,6 +19,7 @@ mod certificates;
 mod client;
 mod client_headers;
 mod config;
+mod draw;
 mod error_response;
 mod exchange;
 mod expressions;
@@ -56,6 +57,7 @@ mod spellings;
 mod state;
 mod table;
 mod threads;
+mod trials;
 mod tunnel;
 mod udp;
 mod upstream;
@@ -74,6 +76,7 @@ use crate::{
     tables::{ListenerSocket, Users},
 };
 use listener::Listener;
+use rollout_model::{Mark, Report};
 use routing::RoutingState;
 use sampan_metrics::Exposition;
 use sampan_node_plugins::ingress::{Authority, ListenerProtocol, Reference};
@@ -83,6 +86,7 @@ use state::Proxy;
 use std::{io, net::IpAddr, os::fd::OwnedFd, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tokio_util::{sync::DropGuard, task::AbortOnDropHandle};
+use trials::TrialMarks;
 use udp::UdpListener;
 
 /// Interval at which unused connections to backends are closed.
@@ -93,6 +97,7 @@ pub struct Ingress {
     proxy: Arc<Proxy>,
     /// It starts with the first listener.
     sweeper: Option<AbortOnDropHandle<()>>,
+    marks: TrialMarks,
 }
 
 /// A socket that the ingress accepts connections on. When it is dropped, they complete their current requests and close.
@@ -112,7 +117,11 @@ impl Ingress {
     /// Starts the ingress without routes and listeners.
     pub fn start(config: IngressConfig) -> Ingress {
         let proxy = Arc::new(Proxy::new(config));
-        Ingress { proxy, sweeper: None }
+        Ingress {
+            proxy,
+            sweeper: None,
+            marks: TrialMarks::default(),
+        }
     }
 
     /// Serves a socket of a listener. Must be called within a tokio runtime.
@@ -148,6 +157,24 @@ impl Ingress {
     /// Changes the table for new requests. Current requests are completed with the previous one.
     pub fn change(&mut self, changes: impl IntoIterator<Item = TableChange>) {
         self.update(|next| changes.into_iter().for_each(|change| next.change(change)));
+    }
+
+    /// Sets or removes the marks of the trials in an EndpointSlice. The key is its Service, as `default/web`, and its name.
+    pub fn set_marks(&mut self, key: (String, String), marks: Option<Vec<Mark>>) {
+        let mut trials = self.proxy.routing.read().trials.clone();
+        self.marks.set(key, marks, &mut trials);
+        self.update(|next| next.trials = trials);
+    }
+
+    /// Returns how often [`Ingress::due_reports`] must be called; `None` without a trial.
+    pub fn report_interval(&self) -> Option<Duration> {
+        (!self.marks.is_empty()).then_some(trials::URGENT_INTERVAL)
+    }
+
+    /// Returns the counts of the trials, if they are due to be reported.
+    pub fn due_reports(&mut self, now: std::time::Instant) -> Option<Vec<Report>> {
+        let routing = self.proxy.routing.read().clone();
+        self.marks.due_reports(&routing.trials, now)
     }
 
     /// Sets the addresses of the backends that are tried last.

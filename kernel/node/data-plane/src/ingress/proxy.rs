@@ -103,7 +103,7 @@ impl Proxy {
                 }
 
                 let is_own = response.extensions().get::<OwnResponse>().is_some();
-                pending.answered(&mut response);
+                pending.answered(&mut response, context.target);
                 if let Some(line) = &mut line {
                     line.backend = context.backend.filter(|_| !is_own);
                 }
@@ -163,6 +163,7 @@ impl Proxy {
             lacks_client_headers: !names_client_first && found.route.is_direct,
             started: Instant::now(),
             backend: None,
+            target: None,
         };
         Ok((found, context))
     }
@@ -273,6 +274,7 @@ impl Routed<'_> {
         let number = number.unwrap_or_else(|| self.route.choose());
         let target = self.route.target(number);
         context.backend = backend;
+        context.target = Some(number);
         target.request_headers.remove_other_spellings(request.headers_mut());
         target.request_headers.apply(request.headers_mut());
         if let Some(path) = &target.path {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A client that leaves sooner has changed its mind, and has not run into its timeout.
-const MIN_WAIT: Duration = Duration::from_millis(900);
+pub const MIN_WAIT: Duration = Duration::from_millis(900);
 
 /// A request that waits for its response. It is dropped without one if its client gives up.
 pub struct Pending<'a> {
@@ -21,8 +21,9 @@ pub struct Pending<'a> {
 }
 
 impl Pending<'_> {
-    /// Counts the response. A refusal or a redirect that a rule asks for is neither a success nor a failure.
-    pub fn answered(self, response: &mut Response<Body>) {
+    /// Counts the response. A refusal or a redirect that a rule asks for is neither a success nor a failure. `target` is
+    /// the number of the route's target that has got the request.
+    pub fn answered(self, response: &mut Response<Body>, target: Option<usize>) {
         let Pending {
             failures,
             route,
@@ -35,7 +36,15 @@ impl Pending<'_> {
         let may_be_error = own.is_some() && response.extensions().get::<Throttled>().is_none();
         route.metrics.observe(status, may_be_error, started.elapsed());
 
-        let fail = |cause: &str| failures.record(&route.outcomes, &|| route.subject(), cause);
+        // A route may divide its requests between Services, as for a canary.
+        let fail = |cause: &str| match target.and_then(|target| route.service(target)) {
+            Some(service) => failures.record(
+                &route.outcomes,
+                &|| route.subject(),
+                &format!("{cause}; they go to the Service {service}"),
+            ),
+            None => failures.record(&route.outcomes, &|| route.subject(), cause),
+        };
         match (own, status.as_u16()) {
             (Some(OwnResponse(words)), code @ 500..) if may_be_error => fail(&format!("status {code}: {words}")),
             (Some(_), _) => {}
@@ -46,7 +55,9 @@ impl Pending<'_> {
             (None, _) => {
                 route.outcomes.succeeded();
                 if route.outcomes.take_cut() {
-                    fail("responses that the backend breaks off");
+                    // The response that was cut is an earlier one, perhaps of another target.
+                    let cause = "responses that the backend breaks off";
+                    failures.record(&route.outcomes, &|| route.subject(), cause);
                 }
                 // A stream without a length is also cut when its pod is replaced.
                 if matches!(response.body().size_hint().exact(), Some(1..)) {

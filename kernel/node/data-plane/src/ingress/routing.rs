@@ -4,6 +4,7 @@
 use super::{
     pool::BackendPool,
     table::{Table, TableChange},
+    trials::Trials,
 };
 use crate::{AvoidedAddresses, tables::ListenerSocket};
 use std::{
@@ -22,6 +23,7 @@ pub struct RoutingState {
     /// The addresses of nodes and Services beyond the cluster's ranges.
     pub cluster_addresses: Arc<BTreeSet<IpAddr>>,
     pub pools: imbl::HashMap<String, Arc<BackendPool>>,
+    pub trials: Trials,
 }
 
 impl RoutingState {

@@ -10,6 +10,7 @@ use crate::{
         ListenerSockets, Pools, Routes, Settings,
     },
 };
+use rollout_model::Mark;
 use sampan_node_plugins::network::Protocol;
 use std::{collections::BTreeMap, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 
@@ -91,6 +92,11 @@ impl IngressService {
         let (asleep, others) = held.partition(|(_, one)| one.as_ref().is_some_and(HeldService::is_asleep));
         self.hold(asleep);
 
+        // A pod on trial must be marked for as long as its pool has it.
+        let marks = changes.values::<tables::Trials>();
+        let (marked, unmarked): (Vec<_>, Vec<_>) = marks.partition(|(_, marks)| marks.is_some());
+        self.mark(marked);
+
         let routes = changes_of::<Pools>(changes, TableChange::Pool)
             .chain(changes_of::<Hosts>(changes, TableChange::Host))
             .chain(changes_of::<Routes>(changes, TableChange::Route));
@@ -99,7 +105,14 @@ impl IngressService {
             self.ingress.change(routes);
         }
 
+        self.mark(unmarked);
         self.hold(others);
+    }
+
+    fn mark(&mut self, slices: Vec<(<tables::Trials as Table>::Key, Option<Vec<Mark>>)>) {
+        for (key, marks) in slices {
+            self.ingress.set_marks(key, marks);
+        }
     }
 
     fn set_credential(&mut self, source: CredentialSource, row: Option<Option<Credential>>) {

@@ -148,7 +148,8 @@ impl Worker {
                 .overlay
                 .due()
                 .map(|due| due.saturating_duration_since(Instant::now()));
-            match inputs.recv_timeout(due.unwrap_or(Duration::MAX).min(FAILURES_INTERVAL)) {
+            let interval = self.ingress.proxy().report_interval().unwrap_or(FAILURES_INTERVAL);
+            match inputs.recv_timeout(due.unwrap_or(Duration::MAX).min(interval)) {
                 Ok(Input::Frame(frame)) => self.take(frame),
                 Ok(Input::Overlay(OverlayEvent::Silent(peers))) => self.avoid(|state| state.silent = Some(peers)),
                 Ok(Input::Overlay(OverlayEvent::Starting(pods))) => self.avoid(|state| state.starting = pods),
@@ -159,6 +160,10 @@ impl Worker {
                 }
                 Ok(Input::End) | Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) => {}
+            }
+
+            if let Some(reports) = self.ingress.proxy().due_reports(Instant::now()) {
+                self.reporter.event(Event::Trials(reports));
             }
 
             self.state.problem = self.overlay.settle();

@@ -34,6 +34,7 @@ use crate::{
     },
     tampering::{Suspect, Tampering},
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
+    trials::TrialMarks,
     waking::Waking,
 };
 use away_peers::AwayPeers;
@@ -161,6 +162,7 @@ pub struct NetworkController {
     pub host_port_conflicts: HostPortConflicts,
     pub node_ports: NodePorts,
     pub waking: Waking,
+    pub trial_marks: TrialMarks,
     pub informers: Informers,
     pub dns_names: Arc<DnsNames>,
     pub host_network: HostNetwork,
@@ -285,6 +287,7 @@ impl NetworkController {
             self.filter_plugins.update(&change);
             self.node_ports.checks.update(&change);
             self.waking.update(&change);
+            self.trial_marks.update(&change, &mut self.changes);
             self.isolation.update(&change);
             self.announced.update(&change);
             self.ipam.stale.lock().update(&change);

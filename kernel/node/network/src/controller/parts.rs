@@ -21,6 +21,7 @@ use crate::{
         machine_ports::MachinePorts, persist::NetworkPersister,
     },
     tampering::Tampering,
+    trials::TrialMarks,
     waking::Waking,
 };
 use sampan_client::{BatchWriter, ControlPlane};
@@ -103,6 +104,7 @@ impl ControllerParts<'_> {
             announced: AnnouncedAddresses::restore(&config.name, &config.data, data_plane),
             tampering: tampering(&host_network, inputs.clone()),
             waking: waking(plane, inputs),
+            trial_marks: TrialMarks::default(),
             filter_plugins,
             resuming: true,
             host_ports: Datapath::default(),

@@ -102,6 +102,7 @@ impl NetworkController {
         let are_known = self.objects.is_synced("services") && self.objects.is_synced(endpoints::RESOURCE);
         if are_known {
             self.waking.publish(&mut self.changes);
+            self.trial_marks.publish(&mut self.changes);
         }
         if self.listed_at.is_some_and(|at| at.elapsed() >= STATUS_TIMEOUT) {
             self.changes.clear::<StartingPods>();
@@ -151,6 +152,7 @@ impl NetworkController {
                 events.into_iter().for_each(|event| self.writer.event(event));
             }
             Event::OverlayEnded => self.host_network.verify_overlay(),
+            Event::Trials(_) => {}
         }
     }
 

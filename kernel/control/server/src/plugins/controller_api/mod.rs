@@ -6,7 +6,10 @@ mod tls_secrets;
 
 pub use settings::PodGcConfig;
 
-use crate::pod_metrics::{SampleStore, custom_target};
+use crate::{
+    pod_metrics::{SampleStore, custom_target},
+    rollouts::TrialStore,
+};
 use futures::{
     FutureExt,
     future::{BoxFuture, join_all},
@@ -43,6 +46,8 @@ static SCHEDULER: LazyLock<Identity> =
 pub struct ControllerApi {
     /// The metrics that controllers can read.
     pub samples: Arc<SampleStore>,
+    /// The answers of the pods on trial. A fork has none, since its pods are ideal.
+    pub trials: Arc<TrialStore>,
     settings: Arc<Object>,
     slot_grants: BTreeMap<&'static str, SlotGrants>,
     /// The admission chain that reviews plans, and its runtime. Plans wait until it is set; with `None` they need
@@ -59,6 +64,7 @@ impl ControllerApi {
         let controllers = builtins.iter().filter(|builtin| builtin.world == World::Controller);
         ControllerApi {
             samples: Arc::default(),
+            trials: Arc::default(),
             settings: Arc::new(settings::document(event_ttl, pod_gc)),
             slot_grants: controllers.map(|builtin| (builtin.slot, builtin.slot_grants)).collect(),
             reviewer: OnceLock::new(),
@@ -70,6 +76,7 @@ impl ControllerApi {
     pub fn fork(&self, gives_up: GiveUp) -> Self {
         ControllerApi {
             samples: self.samples.clone(),
+            trials: Arc::default(),
             settings: self.settings.clone(),
             slot_grants: self.slot_grants.clone(),
             reviewer: OnceLock::new(),
@@ -99,6 +106,7 @@ impl ControllerApi {
     pub fn without_review() -> Arc<Self> {
         Arc::new(ControllerApi {
             samples: Arc::default(),
+            trials: Arc::default(),
             settings: Arc::default(),
             slot_grants: BTreeMap::new(),
             reviewer: OnceLock::from(None),
@@ -137,10 +145,12 @@ pub fn author<'a>(slot: &str, who: &'a Identity) -> Author<'a> {
 impl ControlPlane for ControllerApi {
     fn documents(&self) -> Documents {
         let samples = self.samples.snapshot();
+        let answers = self.trials.documents();
         let own_settings = self.settings.clone();
         Box::new(move |key, state| {
             discovery::document(key, state)
                 .or_else(|| samples.get(key).cloned())
+                .or_else(|| answers.get(key).cloned())
                 .or_else(|| (&*key.resource == settings::RESOURCE).then(|| own_settings.clone()))
                 .or_else(|| pages::document(key, state))
                 .or_else(|| tls_secrets::document(key, state))

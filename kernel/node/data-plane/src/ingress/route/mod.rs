@@ -101,6 +101,14 @@ impl CompiledRoute {
         &self.targets[number].1
     }
 
+    /// Returns the Service of a target, as `default/web`. The name of its pool begins with that.
+    pub(super) fn service(&self, number: usize) -> Option<&str> {
+        match &self.target(number).outcome {
+            Outcome::Pool(pool) => Some(crate::held::service_of(pool)).filter(|service| service.contains('/')),
+            _ => None,
+        }
+    }
+
     pub(super) fn forward(&self) -> Option<&Forward> {
         match &self.entry.action {
             Action::Forward(forward) => Some(forward),
