@@ -1,5 +1,5 @@
 //! A small static web server that returns the name of its pod: the demo's native container. It needs no files in its
-//! image.
+//! image. With the variable `BROKEN` it is a bad release: it passes a probe of `/`, and fails all other paths.
 use std::{
     io::{BufRead, BufReader, Write},
     net::{TcpListener, TcpStream},
@@ -50,12 +50,23 @@ fn serve(stream: TcpStream) -> std::io::Result<()> {
             close |= header.trim().eq_ignore_ascii_case("connection: close");
         }
 
+        let path = request.split(' ').nth(1).unwrap_or("/");
+        let is_broken = path != "/" && std::env::var_os("BROKEN").is_some();
+        if is_broken {
+            eprintln!("error: the variable BROKEN is set");
+        }
+
+        let status = if is_broken {
+            "500 Internal Server Error"
+        } else {
+            "200 OK"
+        };
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let body = format!("hello from the container {}\n", host.trim());
         let connection = if close { "close" } else { "keep-alive" };
         write!(
             writer,
-            "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: {connection}\r\n\r\n{body}",
+            "HTTP/1.1 {status}\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: {connection}\r\n\r\n{body}",
             body.len()
         )?;
         if close {

@@ -7,6 +7,7 @@ use sampan_api::{
     rpc::{
         self, EventType, PluginHeader, PluginRequest, Selection, objects_client::ObjectsClient,
         planning_client::PlanningClient, plugins_client::PluginsClient, runtime_client::RuntimeClient,
+        undo_client::UndoClient,
     },
     views::{DeploymentStatus, PluginSpec, PluginStatus},
 };
@@ -62,10 +63,16 @@ impl Client {
 
     /// Sets the replicas of a deployment.
     pub async fn scale(&self, deployment: &str, replicas: usize) -> Result<()> {
+        let patch = json!({"spec": {"replicas": replicas}});
+        self.patch(&deployment_key(deployment), &patch).await
+    }
+
+    /// Applies a merge patch.
+    pub async fn patch(&self, key: &Key, patch: &serde_json::Value) -> Result<()> {
         let request = rpc::PatchRequest {
-            key: Some((&deployment_key(deployment)).into()),
+            key: Some(key.into()),
             r#type: rpc::PatchType::Merge.into(),
-            patch: json!({"spec": {"replicas": replicas}}).to_string().into(),
+            patch: patch.to_string().into(),
             ..rpc::PatchRequest::default()
         };
         self.objects().patch(request).await?;
@@ -80,6 +87,16 @@ impl Client {
             .run(rpc::PlanRequest { steps })
             .await?;
         Ok(report.into_inner().effects)
+    }
+
+    /// Takes back the last change or deletion of an object, and returns the number of objects that it concerns.
+    pub async fn undo(&self, key: &Key) -> Result<usize> {
+        let request = rpc::UndoRequest {
+            key: Some(key.into()),
+            ..rpc::UndoRequest::default()
+        };
+        let response = UndoClient::new(self.channel.clone()).run(request).await?;
+        Ok(response.into_inner().steps.len())
     }
 
     pub async fn get(&self, key: &Key) -> Result<Object> {

@@ -1,4 +1,5 @@
 //! `demo`: shows the features of Sampan on a temporary cluster, and checks the results.
+mod bad_release;
 mod client;
 mod load_test;
 mod pod_history;
@@ -183,6 +184,8 @@ async fn run_steps(demo: &mut DemoSteps, home: &Path, rootless: bool) -> Result<
     demo.swaps().await?;
     demo.hostile().await?;
     demo.plan().await?;
+    demo.bad_release().await?;
+    demo.undo().await?;
     demo.delete_all().await
 }
 

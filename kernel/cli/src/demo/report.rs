@@ -21,6 +21,8 @@ pub enum Point {
     PolicyIsSwapped,
     EndlessLoopIsRolledBack,
     PlanForeseesHarm,
+    BadReleaseStops,
+    DeletionIsUndone,
     NothingIsLeft,
 }
 
@@ -39,7 +41,7 @@ pub struct Report {
 }
 
 impl Point {
-    const ALL: [Point; 13] = [
+    const ALL: [Point; 15] = [
         Point::ClusterStarts,
         Point::ContainerAnswers,
         Point::ComponentAnswers,
@@ -52,6 +54,8 @@ impl Point {
         Point::PolicyIsSwapped,
         Point::EndlessLoopIsRolledBack,
         Point::PlanForeseesHarm,
+        Point::BadReleaseStops,
+        Point::DeletionIsUndone,
         Point::NothingIsLeft,
     ];
 
@@ -69,6 +73,8 @@ impl Point {
             Point::PolicyIsSwapped => "the scheduler policy is swapped and swapped back",
             Point::EndlessLoopIsRolledBack => "a plugin with an endless loop is rolled back automatically",
             Point::PlanForeseesHarm => "a plan shows what the loss of the node would do",
+            Point::BadReleaseStops => "a release that cannot run stops itself",
+            Point::DeletionIsUndone => "a deletion is undone",
             Point::NothingIsLeft => "nothing is left on the host",
         }
     }

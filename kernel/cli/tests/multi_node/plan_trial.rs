@@ -91,6 +91,7 @@ fn planned_counts(before: &Objects, plan: &Value) -> Counts {
 fn settled(home: &Home, expected: &Counts) -> Objects {
     let is_busy = |object: &Value| match text(&object["kind"]) {
         "Pod" => is_terminating(object) || (object["spec"]["nodeName"].is_string() && !is_ready(object)),
+        "ReplicaSet" => object["metadata"]["labels"]["rollout.sampan.dev/ready"].is_string(),
         "Namespace" => is_terminating(object),
         "PersistentVolume" => object["status"]["phase"] == "Released",
         _ => false,

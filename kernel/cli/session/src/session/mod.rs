@@ -32,8 +32,8 @@ use sampan_api::{
         self, WriteResponse, certificates_client::CertificatesClient, cluster_client::ClusterClient,
         history_client::HistoryClient, keys_client::KeysClient, membership_client::MembershipClient,
         objects_client::ObjectsClient, planning_client::PlanningClient, plugins_client::PluginsClient,
-        runtime_client::RuntimeClient, trust_client::TrustClient, volumes_client::VolumesClient,
-        write_response::Outcome,
+        runtime_client::RuntimeClient, trust_client::TrustClient, undo_client::UndoClient,
+        volumes_client::VolumesClient, write_response::Outcome,
     },
 };
 use sampan_manifests::doc::{AnyObject, Doc};
@@ -166,6 +166,14 @@ impl Session {
 
     pub fn history(&self) -> HistoryClient<Connection> {
         HistoryClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
+    }
+
+    pub fn undo(&self) -> UndoClient<Connection> {
+        UndoClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
+    }
+
+    pub fn rollouts(&self) -> rpc::rollouts_client::RolloutsClient<Connection> {
+        rpc::rollouts_client::RolloutsClient::new(self.channel())
     }
 
     pub fn planning(&self) -> PlanningClient<Connection> {

@@ -1,9 +1,11 @@
 //! `rollout`: manages the rollout of deployments, stateful sets and daemon sets.
 mod history;
+mod promote;
 mod set_status;
 mod status;
 
 pub use history::undo_patch;
+pub use promote::promote_patch;
 pub use status::verdict;
 
 use super::write_args::WriteArgs;
@@ -21,6 +23,7 @@ const EXAMPLES: &str = "Examples:
   sampan rollout status deploy/web
   sampan rollout history deploy/web --revision=2
   sampan rollout undo deploy/web --to-revision=2
+  sampan rollout promote deploy/web
   sampan rollout restart deploy/web
   sampan rollout pause deploy/web";
 
@@ -36,7 +39,7 @@ pub struct RolloutArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Show the status of the rollout
+    /// Show the status of the rollout; fails if the release was stopped or has missed its deadline
     #[command(after_help = "Example:\n  sampan rollout status deploy/web --timeout=2m")]
     Status {
         #[command(flatten)]
@@ -71,6 +74,14 @@ enum Verb {
         #[command(flatten)]
         write_flags: WriteArgs,
     },
+    /// Roll out a deployment's current template in full, although it is on trial or was stopped
+    #[command(after_help = "Example:\n  sampan rollout promote deploy/web")]
+    Promote {
+        #[command(flatten)]
+        which: TargetArgs,
+        #[command(flatten)]
+        write_flags: WriteArgs,
+    },
     /// Restart a workload: replace its pods one after the other
     #[command(after_help = "Example:\n  sampan rollout restart deploy/web")]
     Restart {
@@ -102,6 +113,7 @@ pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
     let (Verb::Status { which, .. }
     | Verb::History { which, .. }
     | Verb::Undo { which, .. }
+    | Verb::Promote { which, .. }
     | Verb::Restart { which, .. }
     | Verb::Pause { which, .. }
     | Verb::Resume { which, .. }) = &args.verb;
@@ -119,6 +131,7 @@ pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
                 write_flags,
                 ..
             } => history::undo(doc, *to_revision, write_flags, session).await,
+            Verb::Promote { write_flags, .. } => promote::run(doc, write_flags, session).await,
             Verb::Restart { write_flags, .. } => restart(doc, write_flags, session).await,
             Verb::Pause { write_flags, .. } => pause(doc, true, write_flags, session).await,
             Verb::Resume { write_flags, .. } => pause(doc, false, write_flags, session).await,

@@ -1,23 +1,33 @@
 //! `rollout status`, with kubectl's messages.
-use crate::time_limit::within;
 use anyhow::{Result, anyhow, bail};
+use rollout_model::CONDITION;
 use sampan_api::views::Deployment;
+use sampan_health::trial;
 use sampan_manifests::doc::Doc;
 use sampan_output::{progress, terminal};
 use sampan_session::{Session, WatchEvent};
 use serde_json::Value;
 use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// A pod without a readiness probe is ready at its start, also if its program exits a moment later.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
 
 /// Returns the status message, and whether the rollout is complete.
 ///
 /// # Errors
-/// If the rollout exceeded its deadline.
+/// If the release has failed its trial, or the rollout exceeded its deadline.
 pub fn verdict(deployment: &Value) -> Result<(String, bool)> {
     let deployment = Deployment::new(deployment);
     let name = deployment.metadata().name();
     let status = deployment.status();
     if deployment.metadata().generation() > status.observed_generation() {
         return Ok(("Waiting for deployment spec update to be observed...".to_owned(), false));
+    }
+
+    let trial = status.conditions().iter().find(|one| one.type_() == CONDITION);
+    if let Some(trial) = trial.filter(|trial| trial.status() == "False") {
+        bail!("deployment \"{name}\" failed: {}", trial.message());
     }
 
     let progressing = status.conditions().iter().find(|one| one.type_() == "Progressing");
@@ -36,6 +46,9 @@ pub fn verdict(deployment: &Value) -> Result<(String, bool)> {
         ))
     };
 
+    if trial.is_some() && updated > 0 {
+        return waiting("the first new replicas are on trial".to_owned());
+    }
     if updated < wanted {
         return waiting(format!("{updated} out of {wanted} new replicas have been updated"));
     }
@@ -48,47 +61,72 @@ pub fn verdict(deployment: &Value) -> Result<(String, bool)> {
     Ok((format!("deployment \"{name}\" successfully rolled out"), true))
 }
 
-fn verdict_of(doc: &Doc) -> Result<(String, bool)> {
-    match doc.kind.kind {
-        "Deployment" => verdict(&doc.value),
-        _ => super::set_status::verdict(doc),
+async fn verdict_of(doc: &Doc, session: &Session) -> Result<(String, bool)> {
+    if doc.kind.kind != "Deployment" {
+        return super::set_status::verdict(doc);
     }
+
+    match verdict(&doc.value) {
+        Err(error) if doc.object().condition(CONDITION).status() == "False" => {
+            let mut lines = vec![error.to_string()];
+            lines.extend(trial::evidence(&trial::request(doc), session).await);
+            lines.push(format!(
+                "Apply a corrected template, or run `sampan rollout undo`. To roll it out anyway: sampan rollout promote deploy/{} -n {}",
+                doc.name(),
+                doc.namespace()
+            ));
+            Err(anyhow!(lines.join("\n  ")))
+        }
+        other => other,
+    }
+}
+
+/// Returns how long a complete rollout must stay so. A trial has done that for all but the first template of a Deployment.
+fn settling_time(doc: &Doc) -> Duration {
+    let is_first = doc.kind.kind != "Deployment" || super::history::revision(&doc.value) <= 1;
+    if is_first { SETTLING_TIME } else { Duration::ZERO }
 }
 
 /// Prints the status of a rollout, until it is complete.
 pub async fn follow(doc: &Doc, watch: bool, timeout: Duration, revision: i64, session: &Session) -> Result<()> {
     if !watch {
         check_revision(doc, revision)?;
-        println!("{}", verdict_of(doc)?.0);
+        println!("{}", verdict_of(doc, session).await?.0);
         return Ok(());
     }
+
     let following = follow_to_end(doc, revision, session);
-    let timed_out = |_| {
-        anyhow!(
+    let done = sampan_health::wait(&[doc.key()], timeout, session, following).await;
+    done.map_err(|late| {
+        late.error(format_args!(
             "timed out waiting for {} after {timeout:?}: the rollout continues",
             doc.full_name()
-        )
-    };
-    within(timeout, following).await.map_err(timed_out)?
+        ))
+    })?
 }
 
 async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()> {
     let mut watcher = session.watch_object(&doc.key(), 0);
     let mut last = String::new();
+    let mut complete_at: Option<Instant> = None;
     let spinner = progress::spinner("rolling out");
     loop {
-        match watcher.next().await? {
+        let event = match complete_at {
+            Some(at) if at <= Instant::now() => break,
+            Some(at) => timeout_at(at, watcher.next()).await,
+            None => Ok(watcher.next().await),
+        };
+        let Ok(event) = event else { break };
+
+        match event? {
             WatchEvent::Added(seen) | WatchEvent::Modified(seen) => {
                 check_revision(&seen, revision)?;
-                let (message, done) = verdict_of(&seen)?;
-                if message != last {
+                let (message, done) = verdict_of(&seen, session).await?;
+                if message != last && !done {
                     spinner.suspend(|| println!("{message}"));
                     terminal::flush();
                 }
-                if done {
-                    spinner.finish_and_clear();
-                    return Ok(());
-                }
+                complete_at = done.then(|| complete_at.unwrap_or_else(|| Instant::now() + settling_time(&seen)));
                 last = message;
             }
             WatchEvent::Deleted(_) => bail!("{} was deleted", doc.full_name()),
@@ -96,6 +134,10 @@ async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()
             WatchEvent::Synced(_) | WatchEvent::Restarted => {}
         }
     }
+
+    spinner.finish_and_clear();
+    println!("{last}");
+    Ok(())
 }
 
 fn check_revision(doc: &Doc, wanted: i64) -> Result<()> {
@@ -152,6 +194,18 @@ mod tests {
                 .unwrap_err()
                 .to_string()
                 .contains("exceeded its progress deadline")
+        );
+
+        let with_trial = |status: &str| {
+            verdict(
+                &json!({"metadata": {"name": "web"}, "status": {"replicas": 1, "updatedReplicas": 1, "availableReplicas": 1,
+                "conditions": [{"type": "Trial", "status": status, "message": "why"}]}}),
+            )
+        };
+        assert!(with_trial("Unknown").unwrap().0.ends_with("on trial..."));
+        assert_eq!(
+            with_trial("False").unwrap_err().to_string(),
+            "deployment \"web\" failed: why"
         );
     }
 }
