@@ -61,7 +61,7 @@ pub fn fill(record: &mut HistoryRecord, event: &Event) -> bool {
 }
 
 /// Returns whether an object has the manifest of a Secret in it, as a federation's Work may.
-fn embeds_secret(object: &Object) -> bool {
+pub fn embeds_secret(object: &Object) -> bool {
     fn has_secret(value: &Value) -> bool {
         let secret = Secret::new(value);
         let is_secret = secret.kind() == "Secret" && (secret.has(Secret::DATA) || secret.has(Secret::STRING_DATA));

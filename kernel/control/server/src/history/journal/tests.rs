@@ -1,14 +1,20 @@
 //! The journal through restarts, damage, new keys, a full disk and more changes than it has room for.
 use super::*;
-use sampan_api::{Object, Operation, Plan, Write, kinds};
+use crate::history::search::Query;
+use sampan_api::{
+    Key, Object, Operation, Plan, Write, kinds,
+    rpc::{HistoryResponse, Period, history_request::About},
+};
 use sampan_state::{Command, Store};
 use serde_json::json;
+use std::fs;
 use test_support::seeded::Random;
 
 struct Fixture {
     dir: tempfile::TempDir,
     keys: EncryptionKeys,
     store: Store,
+    now: Circumstances,
 }
 
 impl Fixture {
@@ -17,6 +23,7 @@ impl Fixture {
             dir: tempfile::tempdir().unwrap(),
             keys: EncryptionKeys::default(),
             store: Store::new("test"),
+            now: Circumstances::default(),
         };
         fixture.commit(Operation::Create(Object::new(
             kinds::of_resource("namespaces").unwrap(),
@@ -27,10 +34,34 @@ impl Fixture {
     }
 
     fn commit(&mut self, operation: Operation) {
+        self.write(Key::new("namespaces", "", "shop"), operation);
+    }
+
+    /// Creates an object in the namespace, and deletes it.
+    fn delete(&mut self, resource: &str, name: &str, metadata: serde_json::Value) {
+        let key = Key::new(resource, "shop", name);
+        let object = Object::new(kinds::of_resource(resource).unwrap(), "shop", name);
+        self.write(
+            key.clone(),
+            Operation::Create(object.with_field("data", &json!({"a": "hunter2"}))),
+        );
+        self.write(key.clone(), Operation::Merge(json!({"metadata": metadata})));
+        self.write(key, Operation::Delete(Default::default()));
+    }
+
+    /// Returns the names of the deleted objects that the journal keeps.
+    fn kept(&self, journal: &mut Journal) -> Vec<String> {
+        self.read(journal);
+        let objects = journal.deleted.open_files(0).batches().flat_map(|batch| batch.objects);
+        let names = objects.map(|kept| Object::from_stored(&kept.before).unwrap().metadata.name);
+        names.collect()
+    }
+
+    fn write(&mut self, key: Key, operation: Operation) {
         let index = self.store.applied() + 1;
         let command = Command {
             now_ms: 1000 * index,
-            plans: vec![Plan::from(Write::new(Key::new("namespaces", "", "shop"), operation))],
+            plans: vec![Plan::from(Write::new(key, operation))],
             ..Command::default()
         };
         self.store.apply(index, command).results[0].as_ref().unwrap();
@@ -44,24 +75,28 @@ impl Fixture {
     /// Returns the journal of a server that has just started.
     fn journal(&self) -> Journal {
         Journal {
-            min_free_bytes: 0,
-            ..Journal::new(self.dir.path().to_owned(), self.keys.clone())
+            free_bytes: |_| Ok(u64::MAX),
+            ..Journal::new(self.dir.path(), &self.keys)
         }
     }
 
     fn read(&self, journal: &mut Journal) -> HistoryResponse {
-        journal.catch_up(&self.store.snapshot(), false);
-        journal.open_files().read(&Query {
+        journal.catch_up(&self.store.snapshot(), self.now);
+        let query = Query {
             about: &About::Key((&Key::new("namespaces", "", "shop")).into()),
             limit: 1000,
             state: &self.store.snapshot(),
-            is_readable: &|_, _| true,
-        })
+            now_ms: self.now.now_ms,
+            is_readable: &|_| true,
+        };
+        query.answer(journal.open_records())
     }
 
     fn files(&self) -> Vec<u8> {
-        let files = fs::read_dir(self.dir.path()).unwrap();
-        files.flat_map(|file| fs::read(file.unwrap().path()).unwrap()).collect()
+        let folders = ["", "changed", "deleted"].map(|name| fs::read_dir(self.dir.path().join(name)).unwrap());
+        let paths = folders.into_iter().flatten().map(|file| file.unwrap().path());
+        let files = paths.filter(|path| path.is_file());
+        files.flat_map(|path| fs::read(path).unwrap()).collect()
     }
 }
 
@@ -88,7 +123,7 @@ fn a_file_that_is_cut_or_damaged_anywhere_is_completed_from_the_state() {
             1 => bytes[at..].fill(0),
             _ => bytes[at] ^= 0x10,
         }
-        fs::write(journal.path(0), bytes).unwrap();
+        fs::write(journal.records.path(0), bytes).unwrap();
         let response = fixture.read(&mut fixture.journal());
         assert_eq!(
             (revisions(&response), response.gaps),
@@ -120,10 +155,10 @@ fn changes_that_the_state_has_dropped_are_a_gap() {
 fn the_oldest_records_make_room() {
     let mut fixture = Fixture::new();
     let mut journal = fixture.journal();
-    journal.max_bytes = 16 << 10;
+    journal.records.max_bytes = 16 << 10;
     for _ in 0..500 {
         fixture.change();
-        journal.catch_up(&fixture.store.snapshot(), false);
+        journal.catch_up(&fixture.store.snapshot(), fixture.now);
         assert!(fixture.files().len() <= 16 << 10);
     }
     let response = fixture.read(&mut journal);
@@ -136,17 +171,80 @@ fn the_oldest_records_make_room() {
 }
 
 #[test]
-fn a_full_disk_takes_the_history_and_the_journal_goes_on_when_there_is_room() {
+fn a_full_disk_pauses_the_journal_and_it_catches_up_when_there_is_room() {
     let mut fixture = Fixture::new();
     let mut journal = fixture.journal();
     fixture.read(&mut journal);
-    journal.min_free_bytes = u64::MAX;
+    journal.free_bytes = |_| Ok(0);
     fixture.change();
-    assert!(fixture.read(&mut journal).problem.contains("MiB free"));
-    assert!(fixture.files().is_empty());
-    journal.min_free_bytes = 0;
-    let response = fixture.read(&mut journal);
-    assert_eq!((revisions(&response), &*response.problem), (vec![2], ""));
+    assert_eq!(revisions(&fixture.read(&mut journal)), [1]);
+    assert!(journal.problem.as_ref().unwrap().contains("MiB free"));
+    journal.free_bytes = |_| Ok(u64::MAX);
+    assert_eq!(revisions(&fixture.read(&mut journal)), [1, 2]);
+    assert_eq!(journal.problem, None);
+}
+
+#[test]
+fn the_journal_gives_way_only_to_a_log_that_stays_stuck_and_gains_from_it() {
+    for (is_log_stuck, waited_ms, useful_bytes, stays) in [
+        (false, LOG_PATIENCE_MS, 1, true),
+        (true, LOG_PATIENCE_MS - 1, 1, true),
+        (true, LOG_PATIENCE_MS, USEFUL_BYTES, true),
+        (true, LOG_PATIENCE_MS, 1, false),
+    ] {
+        let mut fixture = Fixture::new();
+        let mut journal = fixture.journal();
+        fixture.read(&mut journal);
+        journal.free_bytes = |_| Ok(0);
+        journal.useful_bytes = useful_bytes;
+        fixture.now.is_log_stuck = is_log_stuck;
+        fixture.read(&mut journal);
+        fixture.now.now_ms += waited_ms;
+        fixture.read(&mut journal);
+        assert_eq!(
+            !fixture.files().is_empty(),
+            stays,
+            "{is_log_stuck} {waited_ms} {useful_bytes}"
+        );
+    }
+}
+
+#[test]
+fn a_deleted_secret_is_kept_only_encrypted_through_rotations_and_for_a_day() {
+    let mut fixture = Fixture::new();
+    let mut journal = fixture.journal();
+    fixture.delete("secrets", "plain", json!({}));
+    assert!(fixture.kept(&mut journal).is_empty());
+
+    fixture.keys.push(b"one");
+    fixture.delete("secrets", "sealed", json!({}));
+    fixture.read(&mut journal);
+    fixture.keys.push(b"two");
+    fixture.read(&mut journal);
+    assert!(!String::from_utf8_lossy(&fixture.files()).contains("hunter2"));
+
+    fixture.keys = EncryptionKeys::default();
+    fixture.keys.push(b"two");
+    let mut journal = fixture.journal();
+    fixture.now.now_ms = LIFETIME_MS;
+    assert_eq!(fixture.kept(&mut journal), ["sealed"]);
+    fixture.delete("secrets", "later", json!({}));
+    fixture.read(&mut journal);
+
+    journal.free_bytes = |_| Ok(0);
+    fixture.now.now_ms += FILE_PERIOD_MS;
+    assert_eq!(fixture.kept(&mut journal), ["later"]);
+}
+
+#[test]
+fn what_controllers_create_again_is_not_kept() {
+    let mut fixture = Fixture::new();
+    let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "a", "uid": "1", "controller": true});
+    fixture.delete("pods", "of-a-set", json!({"ownerReferences": [owner]}));
+    fixture.delete("configmaps", "kube-root-ca.crt", json!({}));
+    fixture.delete("pods", "bare", json!({}));
+    fixture.delete("configmaps", "owned", json!({"ownerReferences": [owner]}));
+    assert_eq!(fixture.kept(&mut fixture.journal()), ["bare", "owned"]);
 }
 
 #[test]
