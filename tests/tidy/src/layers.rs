@@ -51,7 +51,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("replay",      "api state sandbox scheduling snapshot-file"),
     ("objects",     "tls api state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission"),
     ("server",      "tls api tunnel state sandbox replica plugin-host scheduling kinds auth webhooks custom \
-                     worlds admission snapshot-file replay objects"),
+                     worlds admission patch snapshot-file replay objects"),
     ("rest",        "tls yaml api printers kinds"),
     // node
     ("shim",        ""),
@@ -80,8 +80,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("manifests",   "yaml api printers patch system"),
     ("output",      "api printers kinds system manifests"),
     ("session",     "tls yaml api printers system manifests output"),
-    ("health",      "api printers kinds addons builtin manifests session"),
-    ("dashboard",   "api printers kinds manifests session health"),
+    ("health",      "api printers kinds addons builtin manifests output session"),
+    ("dashboard",   "api printers kinds patch manifests session health"),
     ("daemon",      "tls images api state sandbox replica printers kinds auth server rest devices netlink \
                      client node-plugins data-plane network agent builtin system hosts manifests output session"),
     ("authoring",   "api sandbox printers patch worlds replay addons builtin manifests output"),

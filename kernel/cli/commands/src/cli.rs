@@ -41,6 +41,8 @@ pub enum Command {
     Plan(commands::plan::PlanArgs),
     /// Show who has changed or deleted an object, or what a plugin has done
     History(commands::history::HistoryArgs),
+    /// Take back the last change or deletion of an object, with all that the deletion took along
+    Undo(commands::undo::UndoArgs),
     /// Create a service for the pods of a deployment, replica set, pod or service
     Expose(commands::expose::ExposeArgs),
     /// Set images, variables and other fields of the pods that a resource creates
@@ -267,6 +269,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Get(args) => done(commands::get::run(&args, &global.session()?).await),
         Command::Describe(args) => done(commands::describe::run(args, &global.session()?).await),
         Command::Explain(args) => done(commands::explain::run(args, global).await),
+        Command::Undo(args) => commands::undo::run(args, &global.session()?).await,
         Command::History(args) => done(commands::history::run(args, &global.session()?).await),
         Command::Events(args) => done(commands::events::run(&args, &global.session()?).await),
         Command::Top(args) => done(commands::top::run(&args, &global.session()?).await),

@@ -252,6 +252,27 @@ impl DemoSteps {
         Ok(())
     }
 
+    /// Deletes a Deployment, and takes that back.
+    pub async fn undo(&mut self) -> Result<()> {
+        let app = self.apps.last().context("no deployment is left")?;
+        let step = self
+            .report
+            .step(&format!("delete deploy/{0}, then undo deploy/{0}", app.name));
+        let key = deployment_key(app.name);
+        self.client.delete(&key).await?;
+
+        let started = Instant::now();
+        let objects = self.client.undo(&key).await?;
+        self.client.wait_available(app.name, app.replicas, STEP_TIMEOUT).await?;
+        let seen = format!(
+            "{objects} objects restored; available after {} ms",
+            started.elapsed().as_millis()
+        );
+        step.done(&seen);
+        self.report.check(Point::DeletionIsUndone, objects > 1, seen);
+        Ok(())
+    }
+
     /// Deletes all objects of the demo.
     pub async fn delete_all(&mut self) -> Result<()> {
         let step = self.report.step("delete everything");

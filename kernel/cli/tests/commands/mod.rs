@@ -30,6 +30,8 @@ pub mod repository_manifests;
 mod several_contexts;
 mod snapshots;
 mod stored_data;
+mod undo;
 mod upgrades;
+mod waits;
 mod write_commands;
 mod writers;

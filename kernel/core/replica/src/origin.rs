@@ -54,6 +54,11 @@ pub fn of_component(name: &str) -> Origin {
     }
 }
 
+/// Returns the origin of the current task; an empty one if it has none.
+pub fn of_task() -> Origin {
+    ORIGIN.try_with(|origin| Origin::clone(origin)).unwrap_or_default()
+}
+
 /// Attributes this many plans to the origin of the current task.
 pub(crate) fn current(plans: usize) -> Vec<Authored> {
     let origin = ORIGIN.try_with(Arc::clone).ok();

@@ -19,6 +19,7 @@ const EXAMPLES: &str = "Examples:
   sampan history pod web-6d4cf56db6-x7k2p     # also after its deletion
   sampan history --plugin garbage-collector
   sampan history secret/db -o json
+  sampan history --deleted -A                 # what `sampan undo` can bring back
 
 For the revisions of a workload's pod template, use `sampan rollout history`.";
 
@@ -29,11 +30,17 @@ pub const DEFAULT_LIMIT: u32 = 100;
 #[command(after_help = EXAMPLES)]
 pub struct HistoryArgs {
     /// The object, as TYPE/NAME or TYPE NAME
-    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required_unless_present = "plugin")]
+    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required_unless_present_any = ["plugin", "deleted"])]
     args: Vec<String>,
     /// List the changes that this plugin has made, in all namespaces
     #[arg(long, value_name = "NAME", conflicts_with = "args")]
     plugin: Option<String>,
+    /// List the deleted objects of the namespace, apart from those that controllers create again
+    #[arg(long, conflicts_with_all = ["args", "plugin"])]
+    deleted: bool,
+    /// With --deleted, list those of the whole cluster
+    #[arg(short = 'A', long, requires = "deleted")]
+    all_namespaces: bool,
     /// Number of the newest changes to show
     #[arg(long, default_value_t = DEFAULT_LIMIT, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
@@ -43,6 +50,12 @@ pub struct HistoryArgs {
 }
 
 pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
+    if args.deleted {
+        let namespace = if args.all_namespaces { "" } else { &*session.namespace };
+        let history = read(About::DeletedIn(namespace.to_owned()), args.limit, session).await?;
+        return show(&history, &args, "No deleted object is recorded.", session);
+    }
+
     let subject = match &args.plugin {
         Some(name) => Key::new(sampan_api::plugin::RESOURCE, "", name),
         None => key(&args.args, &session.namespace)?,
@@ -66,26 +79,28 @@ pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
         );
     }
 
-    match args.output.filter(|format| !format.is_table()) {
-        Some(format) => print!("{}", format.value(&value(&history))?),
-        None if history.records.is_empty() => {
-            let by = if args.plugin.is_some() { "by" } else { "of" };
-            terminal::note(&format!("No change {by} {name} is recorded."));
-        }
-        None => print!("{}", table(&history, args.plugin.is_some(), &session.namespace)),
+    let by = if args.plugin.is_some() { "by" } else { "of" };
+    show(&history, &args, &format!("No change {by} {name} is recorded."), session)
+}
+
+fn show(history: &HistoryResponse, args: &HistoryArgs, if_empty: &str, session: &Session) -> Result<()> {
+    match args.output.as_ref().filter(|format| !format.is_table()) {
+        Some(format) => print!("{}", format.value(&value(history))?),
+        None if history.records.is_empty() => terminal::note(if_empty),
+        None => print!("{}", table(history, args.args.is_empty(), &session.namespace)),
     }
 
     if history.has_more {
         terminal::note("There are older changes: raise --limit to see them.");
     }
-    notes(&history).iter().for_each(|note| terminal::note(note));
+    notes(history).iter().for_each(|note| terminal::note(note));
     Ok(())
 }
 
-fn key(args: &[String], namespace: &str) -> Result<Key> {
+pub fn key(args: &[String], namespace: &str) -> Result<Key> {
     match targets::parse(args).as_deref() {
         Ok([targets::Target { kind, name: Some(name) }]) => Ok(targets::stub(kind, namespace, name).identity()),
-        Ok(_) => bail!("name one object, as in `sampan history deploy/web`"),
+        Ok(_) => bail!("name one object, as in deploy/web"),
         // The definition of a custom kind may be gone, too. Only its full name says which one is meant.
         Err(error) => match args.join("/").split_once('/') {
             Some((resource, name)) if resource.matches('.').count() > 1 => Ok(Key::new(resource, namespace, name)),
@@ -132,9 +147,10 @@ fn action(record: &HistoryRecord) -> &'static str {
 }
 
 /// Returns the author in words, such as `plugin replicaset 0.1.0, for rs/web-5d8f`.
-fn author(record: &HistoryRecord, namespace: &str) -> String {
+pub fn author(record: &HistoryRecord, namespace: &str) -> String {
     let origin = record.origin.clone().unwrap_or_default();
-    if !origin.plugin.is_empty() {
+    let undo = (origin.undoes != 0).then(|| format!(", undo of {}", origin.undoes));
+    let author = if !origin.plugin.is_empty() {
         let version = if origin.version.is_empty() {
             &origin.digest
         } else {
@@ -150,28 +166,27 @@ fn author(record: &HistoryRecord, namespace: &str) -> String {
         format!("server ({})", origin.component)
     } else {
         "<unknown>".to_owned()
-    }
+    };
+    author + &undo.unwrap_or_default()
+}
+
+pub fn change(path: &str, before: &str, after: &str) -> String {
+    let [before, after] = [before, after].map(|text| if text.is_empty() { "<none>" } else { text });
+    format!("{path}: {before} -> {after}")
 }
 
 fn table(history: &HistoryResponse, names_objects: bool, namespace: &str) -> String {
-    let headers = ["TIME", "OBJECT", "ACTION", "BY", "CHANGES"];
-    let is_shown = |column: usize| names_objects || column != 1;
+    let headers = ["REVISION", "TIME", "OBJECT", "ACTION", "BY", "CHANGES"];
+    let is_shown = |column: usize| names_objects || column != 2;
     let mut table = Table::new((0..headers.len()).filter(|at| is_shown(*at)).map(|at| headers[at]));
 
     for record in &history.records {
-        let or_none = |text: &str| if text.is_empty() { "<none>" } else { text }.to_owned();
-        let change = |change: &rpc::FieldChange| {
-            format!(
-                "{}: {} -> {}",
-                change.path,
-                or_none(&change.before),
-                or_none(&change.after)
-            )
-        };
+        let change = |field: &rpc::FieldChange| change(&field.path, &field.before, &field.after);
         let mut changes: Vec<String> = record.changes.iter().map(change).collect();
         changes.extend((record.omitted > 0).then(|| format!("and {} more fields", record.omitted)));
 
         let mut cells = [
+            record.revision.to_string(),
             Timestamp::from_millis(record.time_ms).to_string(),
             short(&record.key.clone().unwrap_or_default(), namespace),
             action(record).to_owned(),
@@ -181,7 +196,7 @@ fn table(history: &HistoryResponse, names_objects: bool, namespace: &str) -> Str
 
         changes.resize(changes.len().max(1), String::new());
         for change in changes {
-            cells[4] = change;
+            cells[5] = change;
             let cells = std::mem::take(&mut cells).into_iter().enumerate();
             table.row(cells.filter(|(at, _)| is_shown(*at)).map(|(_, cell)| cell));
         }
@@ -189,28 +204,34 @@ fn table(history: &HistoryResponse, names_objects: bool, namespace: &str) -> Str
     table.to_text(true)
 }
 
+fn given(text: &str) -> Value {
+    Value::from(Some(text).filter(|text| !text.is_empty()))
+}
+
+pub fn record_value(record: &HistoryRecord) -> Value {
+    let key = record.key.clone().unwrap_or_default();
+    let origin = record.origin.clone().unwrap_or_default();
+    let mut origin = json!({"user": origin.user, "impersonator": origin.impersonator, "plugin": origin.plugin,
+        "version": origin.version, "digest": origin.digest, "component": origin.component,
+        "reconciled": origin.reconciled.map(|key| with_key(&key, Value::Null)),
+        "undoes": (origin.undoes != 0).then_some(origin.undoes)});
+    if let Value::Object(fields) = &mut origin {
+        fields.retain(|_, value| !value.is_null() && *value != "");
+    }
+
+    let change = |change: &rpc::FieldChange| json!({"path": change.path, "before": given(&change.before), "after": given(&change.after)});
+    let fields = json!({"uid": record.uid, "revision": record.revision, "time": Timestamp::from_millis(record.time_ms),
+        "action": action(record), "by": author(record, &key.namespace), "origin": origin, "undoable": record.kept,
+        "changes": Value::from_iter(record.changes.iter().map(change)), "omitted": record.omitted});
+    with_key(&key, fields)
+}
+
 /// Returns what `-o json` prints. `docs/reference/history.md` describes the fields.
 pub fn value(history: &HistoryResponse) -> Value {
     let time = Timestamp::from_millis;
-    let given = |text: &str| Value::from(Some(text).filter(|text| !text.is_empty()));
-    let record = |record: &HistoryRecord| {
-        let key = record.key.clone().unwrap_or_default();
-        let origin = record.origin.clone().unwrap_or_default();
-        let mut origin = json!({"user": origin.user, "impersonator": origin.impersonator, "plugin": origin.plugin,
-            "version": origin.version, "digest": origin.digest, "component": origin.component,
-            "reconciled": origin.reconciled.map(|key| with_key(&key, Value::Null))});
-        if let Value::Object(fields) = &mut origin {
-            fields.retain(|_, value| !value.is_null() && *value != "");
-        }
-        let change = |change: &rpc::FieldChange| json!({"path": change.path, "before": given(&change.before), "after": given(&change.after)});
-        let fields = json!({"uid": record.uid, "revision": record.revision, "time": time(record.time_ms), "action": action(record),
-            "by": author(record, &key.namespace), "origin": origin,
-            "changes": Value::from_iter(record.changes.iter().map(change)), "omitted": record.omitted});
-        with_key(&key, fields)
-    };
     let gap = |gap: &rpc::Period| json!({"from": time(gap.from_ms), "to": time(gap.to_ms)});
     json!({
-        "records": Value::from_iter(history.records.iter().map(record)),
+        "records": Value::from_iter(history.records.iter().map(record_value)),
         "hasMore": history.has_more,
         "server": history.server,
         "since": (history.since_ms > 0).then(|| time(history.since_ms)),

@@ -37,6 +37,7 @@ struct Notes {
     request: Option<Bytes>,
     /// The URL by which Kubernetes would have opened the call's session.
     session: Option<String>,
+    omits_bodies: bool,
 }
 
 #[derive(PartialEq)]
@@ -112,9 +113,17 @@ fn verb_and_target<'a>(action: &Action<'a>, name: &str) -> (&'a str, Value) {
     }
 }
 
+/// Records the current call without bodies. Those of concurrent writes would get into the lines of other objects.
+pub fn omit_bodies() {
+    let _ = NOTES.try_with(|notes| notes.borrow_mut().omits_bodies = true);
+}
+
 /// Notes the object or the patch of the write that the current call checks next.
 pub fn note_request(json: &Bytes) {
-    let _ = NOTES.try_with(|notes| notes.borrow_mut().request = Some(json.clone()));
+    let _ = NOTES.try_with(|notes| {
+        let mut notes = notes.borrow_mut();
+        notes.request = (!notes.omits_bodies).then(|| json.clone());
+    });
 }
 
 /// Notes the command and the container of an `exec` or `attach` that the caller has the right to.
@@ -153,6 +162,9 @@ pub fn note_list(list: &rpc::ListResponse) {
 
 fn note_response(body: impl FnOnce() -> Body) {
     let _ = NOTES.try_with(|notes| {
+        if notes.borrow().omits_bodies {
+            return;
+        }
         let checks = &mut notes.borrow_mut().checks;
         if let Some((_, bodies)) = checks
             .iter_mut()

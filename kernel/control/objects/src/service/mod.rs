@@ -21,6 +21,7 @@ mod create;
 mod custom;
 mod delete;
 mod discovery;
+mod earlier_forms;
 mod eviction;
 mod hooks;
 mod list_at_revision;

@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 const CLIENT_AUTHORITY: &str = "extension-apiserver-authentication";
 
 /// The annotation of a filled Secret with the uid of its account.
-const UID_ANNOTATION: &str = "kubernetes.io/service-account.uid";
+pub const UID_ANNOTATION: &str = "kubernetes.io/service-account.uid";
 
 /// Keeps the objects whenever this member leads, until the server closes.
 pub async fn keep(tokens: Arc<AccountTokens>, replica: ReplicaHandle, closing: CancellationToken) {

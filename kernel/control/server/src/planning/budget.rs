@@ -1,5 +1,7 @@
 //! The limits of a plan: its time, the memory of its fork, and how far it looks ahead.
+use sampan_api::{ApiError, Reason};
 use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 /// The real time of a plan.
@@ -36,6 +38,16 @@ impl Budget {
         } else {
             Ok(())
         }
+    }
+
+    /// Runs a future for the time that is left, on a thread of the runtime that may block.
+    pub fn block_on<T>(&self, work: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
+        Handle::current().block_on(async {
+            tokio::select! {
+                result = work => result,
+                () = self.clone().spent() => Err(ApiError::new(Reason::Timeout, "the plan has no time left")),
+            }
+        })
     }
 
     /// Ends when the plan has no time left.

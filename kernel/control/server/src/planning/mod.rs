@@ -17,9 +17,10 @@ mod workloads;
 pub use fork::Blueprint;
 
 use budget::Budget;
+use futures::future::BoxFuture;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::{authentication::caller, pki::Identity};
-use sampan_objects::RpcResult;
+use sampan_objects::{RpcResult, Writer};
 use sampan_state::Store;
 use simulation::Simulation;
 use std::{sync::Arc, time::Duration};
@@ -59,6 +60,42 @@ impl Planning {
             let message = format!("the change has {} steps, and {MAX_STEPS} are the limit", steps.len());
             return Err(ApiError::new(Reason::TooLarge, message));
         }
+        let work =
+            move |blueprint: &Blueprint, store: &Store, budget: &Budget| run(blueprint, store, &who, &steps, budget);
+        self.in_turn(work).await
+    }
+
+    /// Lets a function write to a fork. With `has_effects` the cluster's plugins then run there, and the report has what they do.
+    ///
+    /// # Errors
+    /// That of the function, or if the server is busy with other plans.
+    pub async fn rehearse<T: Send + 'static>(
+        &self,
+        who: Identity,
+        has_effects: bool,
+        write: impl for<'a> FnOnce(&'a Writer) -> BoxFuture<'a, Result<T, ApiError>> + Send + 'static,
+    ) -> Result<(T, Option<rpc::PlanReport>), ApiError> {
+        let work = move |blueprint: &Blueprint, store: &Store, budget: &Budget| {
+            let mut simulation = Simulation::start(blueprint, store, budget)?;
+            let written = budget.block_on(write(&simulation.server.writer))?;
+            if !has_effects {
+                return Ok((written, None));
+            }
+            // The run checks the budget again.
+            let _ = simulation.follow();
+            Ok((
+                written,
+                Some(conclude(simulation.run(&who, &[]), blueprint, store, &who, budget)?),
+            ))
+        };
+        self.in_turn(work).await
+    }
+
+    /// Runs work on the latest state, after the plans before it.
+    async fn in_turn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Blueprint, &Store, &Budget) -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
         let turn = tokio::time::timeout(QUEUE_TIMEOUT, self.turn.clone().acquire_owned()).await;
         let busy = |_| {
             ApiError::new(
@@ -75,14 +112,13 @@ impl Planning {
         let work = move || {
             // The span marks what the plugins of the fork cause in the server's log.
             let _held = (turn, tracing::error_span!("plan").entered());
-            sampan_metrics::muted(|| run(&blueprint, &store, &who, &steps, &Budget::new(cancelled)))
+            sampan_metrics::muted(|| work(&blueprint, &store, &Budget::new(cancelled)))
         };
         let report = sampan_tasks::spawn_blocking(work).await;
         report.map_err(|error| ApiError::internal(format!("the plan has failed: {error}")))?
     }
 }
 
-/// Simulates the change. If the cluster has work under way, a second run without the change tells which effects are not its own.
 fn run(
     blueprint: &Blueprint,
     store: &Store,
@@ -90,17 +126,29 @@ fn run(
     steps: &[rpc::PlanStep],
     budget: &Budget,
 ) -> Result<rpc::PlanReport, ApiError> {
+    let ended = Simulation::start(blueprint, store, budget)?.run(who, steps);
+    conclude(ended, blueprint, store, who, budget)
+}
+
+/// Reports a simulation. If the cluster has work under way, a second run without the change tells which effects are not its own.
+fn conclude(
+    ended: Simulation<'_>,
+    blueprint: &Blueprint,
+    store: &Store,
+    who: &Identity,
+    budget: &Budget,
+) -> Result<rpc::PlanReport, ApiError> {
     let mut report = rpc::PlanReport {
         revision: store.revision(),
         ..rpc::PlanReport::default()
     };
-    let ended = Simulation::start(blueprint, store, budget)?.run(who, steps);
     let mut findings = report::Findings::of(&ended);
     let is_settled = ended.was_settled;
     (report.results, report.incomplete) = (ended.steps.results(), ended.incomplete.clone().unwrap_or_default());
     drop(ended);
     // A caller whose steps are all refused learns nothing about the cluster.
-    if report.incomplete.is_empty() && report.results.iter().all(|result| result.failure.is_some()) {
+    let has_only_failures = report.results.iter().all(|result| result.failure.is_some());
+    if report.incomplete.is_empty() && !report.results.is_empty() && has_only_failures {
         return Ok(report);
     }
     if !is_settled && !findings.is_empty() && report.incomplete.is_empty() {

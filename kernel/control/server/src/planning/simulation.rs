@@ -157,7 +157,7 @@ impl<'a> Simulation<'a> {
     }
 
     /// Passes the latest changes and Events to all who follow them, and checks the budget.
-    fn follow(&mut self) -> Result<(), String> {
+    pub fn follow(&mut self) -> Result<(), String> {
         while let Some(changes) = self.server.fork.take_changes() {
             let state = self.state();
             self.trace.note_changes(&changes.events, &state);

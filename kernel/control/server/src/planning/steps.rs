@@ -16,7 +16,6 @@ use sampan_replica::origin;
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::collections::VecDeque;
-use tokio::runtime::Handle;
 
 /// An eviction that a disruption budget has refused. As in a drain, it is tried again and holds up no other step.
 pub struct Blocked {
@@ -83,12 +82,7 @@ impl Steps {
     ) -> Result<rpc::WriteResponse, ApiError> {
         let author = origin::of_user(&self.who.user, None);
         let step = origin::scope(author, make(&self.all[index], &self.who, writer, real).boxed());
-        Handle::current().block_on(async {
-            tokio::select! {
-                result = step => result,
-                () = budget.clone().spent() => Err(ApiError::new(Reason::Timeout, "the plan has no time left")),
-            }
-        })
+        budget.block_on(step)
     }
 
     /// Records the result of a step that was made on this state.

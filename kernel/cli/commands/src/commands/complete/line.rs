@@ -5,9 +5,10 @@ use clap::{Arg, Command};
 const CLUSTER_FLAGS: [&str; 4] = ["namespace", "context", "server", "config"];
 
 /// Commands whose arguments are TYPE NAME or TYPE/NAME, and groups of such commands.
-const OF_OBJECTS: [&str; 16] = [
+const OF_OBJECTS: [&str; 17] = [
     "autoscale",
     "history",
+    "undo",
     "get",
     "describe",
     "explain",

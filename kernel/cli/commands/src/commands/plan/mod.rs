@@ -1,5 +1,5 @@
 //! `plan`, and the flag `--plan` of other commands: a server makes their writes in a fork of the cluster, and reports the effects.
-mod report;
+pub(super) mod report;
 
 use crate::object_names;
 use anyhow::{Result, ensure};
@@ -21,7 +21,7 @@ const EXAMPLES: &str = "Examples:
   sampan plan --lose-node n2
   sampan plan --lose-node n2,n3 -o json
 
-To plan a change, add --plan to apply, delete, scale, drain, cordon, uncordon or plugin activate.
+To plan a change, add --plan to apply, delete, scale, drain, cordon, uncordon, undo or plugin activate.
 The exit code is 0 without harm, 2 with harm, and 1 after an error.";
 
 /// The help of `--plan`.
