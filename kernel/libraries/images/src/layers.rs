@@ -78,7 +78,8 @@ impl Written {
         let target = aside.path().join("it");
         fs::create_dir(&target).map_err(|error| ImageError::io("creating", &target, error))?;
         let what = format!("layer {}", layer.blob.digest);
-        let (tree, diff_id) = write_layer(source, &target, &UnpackLimits::default(), &what)?;
+        let meter = inner.blobs.reserve.meter(&inner.root.join("layers"));
+        let (tree, diff_id) = write_layer(source, &target, &UnpackLimits::default(), meter, &what)?;
         layer.check_diff_id(diff_id)?;
         Ok(Written {
             tree,

@@ -8,6 +8,7 @@
 //! - A file below `blobs/` has the digest that its name says, and a directory below `layers/` is complete: both are
 //!   renamed into place after an fsync.
 //! - Content is never collected while a lease, the index or one of the caller's used digests refers to it.
+//! - A large blob or layer leaves a reserve of the disk free.
 //! - No path outside the target directory is ever written when a layer is unpacked.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))] // The client for macOS builds images, and unpacks none.
 
@@ -22,6 +23,7 @@ mod load;
 mod merged;
 mod peers;
 mod pull;
+mod reserve;
 mod resolve;
 #[cfg(target_os = "linux")]
 mod rootfs;
@@ -41,6 +43,7 @@ pub use config::ImageConfig;
 pub use files::{FileContent, FileEntry, FileKind, Files, LocalFile, files_below};
 pub use peers::{Chunks, FindPeers, Peer};
 pub use pull::{NodeOptions, Progress};
+pub use reserve::FreeSpace;
 #[cfg(target_os = "linux")]
 pub use rootfs::{Prepared, PreparedComponent};
 pub use sampan_oci::{

@@ -27,6 +27,7 @@ use crate::{
     manifest::Descriptor,
     platform,
     reference::Reference,
+    reserve::FreeSpace,
     verification::Verification,
 };
 use inspect::{Content, Inspected};
@@ -168,6 +169,11 @@ impl Store {
         make_private_dir(&store.inner.layers_tmp())?;
         store.inner.sweep_unfinished()?;
         Ok(store)
+    }
+
+    /// Sets what a pull does before it fails for lack of space. Only the first call counts.
+    pub fn set_free_space(&self, free: FreeSpace) {
+        self.inner.blobs.reserve.set_free_space(free);
     }
 
     /// Returns the image of a name, if it is present. A name with a digest matches any image of its repository with

@@ -32,15 +32,22 @@ use normalize::Normalized;
 use path::EntryPath;
 #[cfg(target_os = "linux")]
 use {
+    crate::reserve::{Meter, Reserve},
     path::Whiteout,
     read_ahead::ReadAhead,
     std::path::{Path, PathBuf},
 };
 
+#[cfg(target_os = "linux")]
+pub(crate) use listing::extract_with;
 pub use listing::list_archive;
 pub(crate) use listing::{extract, merge};
 #[cfg(target_os = "linux")]
 pub(crate) use tree::{Tree, is_opaque as is_opaque_layer};
+
+/// The space that an entry takes beside its content: a directory's block, or the rest of a file's last one.
+#[cfg(target_os = "linux")]
+const ENTRY_BYTES: u64 = 4096;
 
 /// Limits of a layer.
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +87,8 @@ pub fn unpack_layer(
     limits: &UnpackLimits,
     what: &str,
 ) -> Result<Digest> {
-    let (tree, diff_id) = write_layer(Box::new(source), target, limits, what)?;
+    let meter = Reserve::default().meter(target);
+    let (tree, diff_id) = write_layer(Box::new(source), target, limits, meter, what)?;
     tree.finish(lowers)?;
     Ok(diff_id)
 }
@@ -91,6 +99,7 @@ pub(crate) fn write_layer(
     source: Box<dyn Read + Send>,
     target: &Path,
     limits: &UnpackLimits,
+    mut meter: Meter,
     what: &str,
 ) -> Result<(Tree, Digest)> {
     let tar = ReadAhead::start(decoder(source, what)?);
@@ -98,7 +107,9 @@ pub(crate) fn write_layer(
     let (mut archive, budget) = archive_of_tar(Box::new(tar), limits);
     let mut tree = Tree::open(target, limits.depth)?;
     let walk = walk(&mut archive, &budget, limits, what, &mut |path, entry, attributes| {
-        place(&mut tree, path, entry, attributes, &budget)
+        meter.spend(ENTRY_BYTES)?;
+        let mut spend = |bytes| budget.spend_file_bytes(bytes).and_then(|()| meter.spend(bytes));
+        place(&mut tree, path, entry, attributes, &mut spend)
     });
     budget.explain(walk, what)?;
     Ok((tree, finish(archive, &budget, what)?))
@@ -234,14 +245,14 @@ fn walk(
     }
 }
 
-/// Unpacks an entry.
+/// Unpacks an entry. `spend` gets the bytes of a file before they are written.
 #[cfg(target_os = "linux")]
 fn place(
     tree: &mut Tree,
     path: &EntryPath,
     entry: &mut tar::Entry<'_, TarStream>,
     attributes: &Attributes,
-    budget: &Budget,
+    spend: &mut dyn FnMut(u64) -> Result<()>,
 ) -> Result<bool> {
     match path.whiteout()? {
         Whiteout::None => {}
@@ -255,7 +266,7 @@ fn place(
         EntryType::Directory => tree.directory(path, attributes)?,
         _ if path.is_root() => return Err(unsafe_entry("it would replace the root directory")),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            tree.file(path, attributes, entry, &mut |bytes| budget.spend_file_bytes(bytes))?;
+            tree.file(path, attributes, entry, spend)?;
         }
         EntryType::Symlink => {
             let target = entry

@@ -12,7 +12,7 @@ use crate::{
 use std::{
     collections::{HashMap, HashSet},
     fs::{self, File, Permissions},
-    io,
+    io::{self, Read},
     os::unix::fs::{PermissionsExt, lchown, symlink},
     path::{Path, PathBuf},
 };
@@ -80,7 +80,8 @@ pub(super) fn write_layers(blobs: &Blobs, layers: &[Descriptor], module: Option<
         }
     }
 
-    unpack::extract(&contents)?;
+    let mut meter = blobs.reserve.meter(target);
+    unpack::extract_with(&contents, &mut |bytes| meter.spend(bytes))?;
     for (first, place) in hard_links {
         fs::hard_link(first, &place).map_err(|error| ImageError::io("creating", &place, error))?;
     }
@@ -139,10 +140,12 @@ fn gather(blobs: &Blobs, application: &Application, layers: &[Descriptor], dir: 
         FileSource::Inline(_) => None,
     };
     let mut missing: HashSet<Digest> = sources.filter_map(digest).collect();
+    let mut meter = blobs.reserve.meter(dir);
 
     // Only the image's own layers count: other blobs of the store belong to other images.
     for layer in layers {
         if missing.remove(&layer.digest) {
+            meter.spend(layer.size)?;
             fs::copy(blobs.path(&layer.digest), dir.join(layer.digest.hex())).map_err(failed)?;
         }
     }
@@ -153,7 +156,10 @@ fn gather(blobs: &Blobs, application: &Application, layers: &[Descriptor], dir: 
             if let Item::File(content) = item {
                 let next = dir.join("next");
                 let mut content = HashingReader::new(content);
-                io::copy(&mut content, &mut File::create(&next).map_err(failed)?).map_err(failed)?;
+                let mut file = File::create(&next).map_err(failed)?;
+                while let count @ 1.. = io::copy(&mut (&mut content).take(1 << 20), &mut file).map_err(failed)? {
+                    meter.spend(count)?;
+                }
                 let digest = content.finish();
                 if missing.remove(&digest) {
                     fs::rename(next, dir.join(digest.hex())).map_err(failed)?;

@@ -5,6 +5,7 @@ use crate::{
     digest::{Digest, Hasher},
     error::{ImageError, Result},
     manifest::{Descriptor, check_document_size},
+    reserve::{Meter, Reserve},
 };
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use std::{
@@ -24,6 +25,7 @@ pub(crate) struct Blobs {
     tmp: PathBuf,
     /// Unfinished downloads. Only a store creates this directory.
     pub(super) partial: PathBuf,
+    pub(crate) reserve: Reserve,
 }
 
 impl Blobs {
@@ -33,6 +35,7 @@ impl Blobs {
             dir: root.join("blobs/sha256"),
             tmp: root.join("tmp"),
             partial: root.join("partial"),
+            reserve: Reserve::default(),
         };
         make_private_dir(&blobs.dir)?;
         make_private_dir(&blobs.tmp)?;
@@ -109,6 +112,7 @@ impl Blobs {
             hasher: Hasher::default(),
             written: 0,
             dir: self.dir.clone(),
+            meter: self.reserve.meter(&self.dir),
             download: None,
         })
     }
@@ -129,6 +133,7 @@ impl Blobs {
             hasher,
             written,
             dir: self.dir.clone(),
+            meter: self.reserve.meter(&self.dir),
             download: Some(flight),
         };
         if written > blob.size {
@@ -161,6 +166,7 @@ pub(crate) struct BlobWriter {
     hasher: Hasher,
     written: u64,
     dir: PathBuf,
+    meter: Meter,
     /// The lock of a download. The writer holds it, since its thread outlives a cancelled pull.
     download: Option<OwnedMutexGuard<()>>,
 }
@@ -171,10 +177,13 @@ impl BlobWriter {
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        let written = self.write_all(bytes);
+        let written = self.meter.spend(bytes.len() as u64).and_then(|()| {
+            let written = self.write_all(bytes);
+            written.map_err(|error| ImageError::io("writing", self.file.path(), error))
+        });
         // A download that has filled the disk frees its space.
         self.file.disable_cleanup(self.download.is_some() && written.is_ok());
-        written.map_err(|error| ImageError::io("writing", self.file.path(), error))
+        written
     }
 
     /// Discards what was written.

@@ -186,6 +186,14 @@ fn kind_of(
 
 /// Writes the contents of files to these paths.
 pub(crate) fn extract(contents: &HashMap<&FileContent, PathBuf>) -> Result<()> {
+    extract_with(contents, &mut |_| Ok(()))
+}
+
+/// As [`extract`]. `spend` gets the size of each archived file before it is written.
+pub(crate) fn extract_with(
+    contents: &HashMap<&FileContent, PathBuf>,
+    spend: &mut dyn FnMut(u64) -> Result<()>,
+) -> Result<()> {
     let mut archives: HashMap<&LocalFile, BTreeMap<u64, &Path>> = HashMap::new();
     for (content, target) in contents {
         match content {
@@ -196,12 +204,16 @@ pub(crate) fn extract(contents: &HashMap<&FileContent, PathBuf>) -> Result<()> {
         }
     }
     for (archive, wanted) in archives {
-        extract_from(archive, &wanted)?;
+        extract_from(archive, &wanted, spend)?;
     }
     Ok(())
 }
 
-fn extract_from(file: &LocalFile, wanted: &BTreeMap<u64, &Path>) -> Result<()> {
+fn extract_from(
+    file: &LocalFile,
+    wanted: &BTreeMap<u64, &Path>,
+    spend: &mut dyn FnMut(u64) -> Result<()>,
+) -> Result<()> {
     let what = format!("archive {}", file.full_path().display());
     let limits = UnpackLimits::default();
     let (mut tar, budget) = archive(file.open()?, &limits, &what)?;
@@ -212,6 +224,7 @@ fn extract_from(file: &LocalFile, wanted: &BTreeMap<u64, &Path>) -> Result<()> {
         if let Some(target) = wanted.get(&index) {
             // A sparse file is larger than its part of the archive.
             budget.spend_file_bytes(entry.size())?;
+            spend(entry.size())?;
             write(entry, target)?;
             left -= 1;
         }
