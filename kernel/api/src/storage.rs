@@ -6,11 +6,12 @@ use crate::{
     quantity,
     views::{
         List, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec, PersistentVolumeStatus, Pod, PodSpec,
-        StorageClass, Volume,
+        StorageClass, Volume, VolumeDataStatus,
     },
 };
 use pod_model::well_known;
 use serde_json::Value;
+use std::time::Duration;
 
 pub use crate::pod_model::claims::needs_populator;
 
@@ -33,6 +34,15 @@ pub const SOURCE: &str = well_known::VOLUME_SOURCE;
 
 /// Annotation of a deleted volume or snapshot that asks its node to delete the data.
 pub const DELETE_DATA: &str = well_known::DELETE_DATA;
+
+/// Annotation of a class or a volume: the seconds for which a node keeps the data of a deleted volume.
+pub const KEEP_DELETED: &str = well_known::KEEP_DELETED;
+
+/// The time for which a node keeps the data of a deleted volume without that annotation.
+pub const DEFAULT_KEEP_TIME: Duration = Duration::from_secs(24 * 3600);
+
+/// Annotation of a volume: the uid of the deleted volume of the same name whose data it takes back. It never gets new data.
+pub const RESTORES: &str = "storage.sampan.dev/restores";
 
 /// Annotation of a volume: the node that its data is to move to. No pod starts with the volume meanwhile.
 pub const MOVE_TO: &str = well_known::MOVE_TO;
@@ -162,6 +172,38 @@ pub fn has_driver(volume: &Object) -> bool {
 pub fn is_remote(volume: &Object) -> bool {
     let status = volume.field_value("status");
     PersistentVolumeStatus::new(&status).data().remote() == Some(true)
+}
+
+/// Returns for how long a node keeps the data of a volume after its deletion, if it has the space. That is zero for a snapshot,
+/// for a volume in memory or of a CSI driver, and for one that was never bound. If both the volume and its class name a time,
+/// the shorter one counts.
+pub fn keep_time(volume: &Object, class: Option<&Object>) -> Duration {
+    let is_in_memory = PersistentVolumeSpec::new(&volume.field_value("spec")).csi().driver() == "memory";
+    if !has_driver(volume) || is_in_memory || volume.metadata.annotations.contains_key(well_known::PROVISIONING) {
+        return Duration::ZERO;
+    }
+
+    let seconds = |object: &Object| object.metadata.annotations.get(KEEP_DELETED)?.parse::<u32>().ok();
+    let shortest = class.into_iter().chain([volume]).filter_map(seconds).min();
+    shortest.map_or(DEFAULT_KEEP_TIME, |seconds| Duration::from_secs(seconds.into()))
+}
+
+/// Returns the uid under which a node keeps the data of a volume: its own, unless it has yet to get the data that it restores.
+pub fn data_uid(volume: &Object) -> &str {
+    let status = volume.field_value("status");
+    let has_data = PersistentVolumeStatus::new(&status).data().has(VolumeDataStatus::BYTES);
+    let restored = volume.metadata.annotations.get(RESTORES).filter(|_| !has_data);
+    restored.unwrap_or(&volume.metadata.uid)
+}
+
+/// Returns whether the data of a volume is archived at its deletion, and so stays for good.
+pub fn is_archived(volume: &Object) -> bool {
+    let spec = volume.field_value("spec");
+    PersistentVolumeSpec::new(&spec)
+        .csi()
+        .volume_attributes()
+        .get("onDelete")
+        == Some("archive")
 }
 
 /// The room of a node for a new volume of one class.

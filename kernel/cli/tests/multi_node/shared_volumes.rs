@@ -1,7 +1,11 @@
 //! Test of volumes on a file server, with sshfs and an sshd on a host of the test, and of claims that leave a full node.
-use crate::multi_node::{
-    group::{Group, HUB, NODES, with_group},
-    nodes::{join_nodes, until},
+use crate::{
+    multi_node::{
+        group::{Group, HUB, NODES, with_group},
+        nodes::{join_nodes, until},
+        volume_moves::stored,
+    },
+    single_node::deleted_volumes::restoring,
 };
 use harness::{
     cluster::SLEEP,
@@ -138,23 +142,32 @@ fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
         retained(group, &server).await;
 
         let [one, other] = NODES;
+        let many = volume(group, "many");
         group.ok(0, "delete pods --all");
-        group.ok(0, "delete pvc many once mixed near first second --wait=false");
-        until(group, "one volume is left", || {
-            group.ok(0, "get pv -o name") == "persistentvolume/found"
-        })
-        .await;
+        delete_all_but_found(group, "many once mixed near first second").await;
+        apply(group, &[restoring(&many), claim("many", "files", "ReadWriteMany")]);
+        until_prints(group, "volume browse many /second", "root").await;
+        delete_all_but_found(group, "many").await;
+        group.ok(0, "volume erase --all");
         // Another node deletes the data of a node that has left.
         group.stop(other).await;
         group.ok(0, &format!("delete node/n{other} pvc/found"));
         until(group, "the volumes and the daemons of sshfs are gone", || {
             let dirs = NODES.map(|host| group.data(host).join("node/volumes"));
-            let left =
-                [&server.share, &group.data(one).join("node/volumes")].map(|dir| fs::read_dir(dir).unwrap().count());
+            group.run(0, "volume erase found");
+            let left = [fs::read_dir(&server.share).unwrap().count(), stored(group, one).len()];
             left == [0; 2] && dirs.iter().all(|dir| leftovers::processes(dir).is_empty())
         })
         .await;
     });
+}
+
+async fn delete_all_but_found(group: &Group, claims: &str) {
+    group.ok(0, &format!("delete pvc {claims} --wait=false"));
+    until(group, "one volume is left", || {
+        group.ok(0, "get pv -o name") == "persistentvolume/found"
+    })
+    .await;
 }
 
 async fn many_writers(group: &mut Group, server: &FileServer) {

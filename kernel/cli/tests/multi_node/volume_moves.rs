@@ -50,13 +50,12 @@ pub fn have_images() -> bool {
     has_devices && have(&["busybox", "mkfs.ext4"])
 }
 
-/// Returns the names in a node's directory of volumes.
+/// Returns the names in a node's directory of volumes, and in that of its deleted volumes.
 pub fn stored(group: &Group, host: usize) -> Vec<String> {
-    let entries = fs::read_dir(group.data(host).join("node/volumes"))
-        .into_iter()
-        .flatten()
-        .flatten();
-    entries.map(|entry| entry.file_name().into_string().unwrap()).collect()
+    let dirs = ["node/volumes", "node/volumes/_deleted"].map(|dir| fs::read_dir(group.data(host).join(dir)));
+    let entries = dirs.into_iter().flatten().flatten().flatten();
+    let names = entries.map(|entry| entry.file_name().into_string().unwrap());
+    names.filter(|name| name != "_deleted").collect()
 }
 
 /// A claim's volume.
@@ -118,6 +117,7 @@ fn a_volume_moves_whatever_is_killed() {
             group.ok(0, "get pv -o name").is_empty()
         })
         .await;
+        group.ok(0, "volume erase --all");
         assert_eq!(NODES.map(|node| stored(group, node).len()), [0, 0]);
     });
 }

@@ -57,8 +57,9 @@ async fn kill_and_restart(group: &mut Group, claims: u32, random: &mut StdRng) {
     }
 }
 
-/// Returns what is left of claims and their pods.
+/// Erases the deleted volumes, and returns what is left of claims and their pods.
 fn leaks(group: &Group) -> Vec<String> {
+    group.run(0, "volume erase --all");
     let (data, objects) = (group.data(NODE), group.run(0, "get pods,pvc,pv --no-headers"));
     let mut found: Vec<String> = objects
         .out

@@ -1,5 +1,8 @@
 //! Tests of the calls of storage drivers on a real node: plans, room, health, the node's disk, and the modes of plugins.
-use crate::single_node::volumes::{SIZE, apply, claim, expand, output, pod_in_volume, until, volume_of};
+use crate::single_node::{
+    deleted_volumes::erase_all,
+    volumes::{SIZE, apply, claim, expand, output, pod_in_volume, until, volume_of},
+};
 use harness::{
     cluster::{Cluster, SLEEP, is_root},
     registry::run,
@@ -38,6 +41,7 @@ fn start(programs: &[&str]) -> Option<Cluster> {
 fn delete_all(cluster: &Cluster) {
     cluster.ok("delete pods,pvc --all --wait=false");
     cluster.until("get pv,pvc -o name", str::is_empty);
+    erase_all(cluster);
 }
 
 #[test]
@@ -52,7 +56,6 @@ fn each_answer_of_a_driver_has_its_effect() {
         }
     });
     delete_all(&cluster);
-    assert_eq!(fs::read_dir(cluster.data().join("node/volumes")).unwrap().count(), 0);
     cluster.finish();
 }
 

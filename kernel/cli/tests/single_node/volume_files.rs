@@ -1,5 +1,8 @@
 //! Test of `sampan volume`, of the ways in which pods mount volumes, and of what goes wrong around claims, on a real node.
-use crate::single_node::volumes::{apply, claim, loop_devices, output, pod_in_volume, until, volume_of};
+use crate::single_node::{
+    deleted_volumes::erase_all,
+    volumes::{apply, claim, loop_devices, output, pod_in_volume, until, volume_of},
+};
 use harness::{
     cluster::{Cluster, SLEEP, is_root},
     registry::run,
@@ -36,7 +39,7 @@ fn users_reach_the_files_of_volumes() {
     });
     cluster.ok("delete sts,pods,pvc --all");
     cluster.until("get pv -o name", str::is_empty);
-    assert_eq!(fs::read_dir(cluster.data().join("node/volumes")).unwrap().count(), 0);
+    erase_all(&cluster);
     cluster.until("get pods", |_| loop_devices(&cluster.data()) == 0);
     cluster.finish();
 }
@@ -69,6 +72,7 @@ fn full_backing_disk(cluster: &Cluster) {
     until(cluster, "get pvc second", "Bound");
     cluster.ok("delete pvc first second");
     cluster.until("get pv -o name", str::is_empty);
+    erase_all(cluster);
     run("umount", &[disk.to_str().unwrap()]);
 }
 

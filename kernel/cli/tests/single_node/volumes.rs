@@ -1,4 +1,5 @@
 //! Test of claims on a real node: each driver, expansion, snapshots, reclaiming, a failing driver, and kills.
+use crate::single_node::deleted_volumes::erase_all;
 use harness::{
     cluster::{Cluster, SLEEP, is_root},
     registry::run,
@@ -117,7 +118,7 @@ fn claims_keep_their_data_and_leave_nothing_behind() {
     failing_driver(&cluster);
     kills(&mut cluster);
     cluster.until("get pv,pvc,vs -o name", str::is_empty);
-    assert_eq!(fs::read_dir(cluster.data().join("node/volumes")).unwrap().count(), 0);
+    erase_all(&cluster);
     cluster.until("get pods", |_| loop_devices(&cluster.data()) == 0);
     cluster.finish();
 }

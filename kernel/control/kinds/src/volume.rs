@@ -140,6 +140,17 @@ pub(crate) fn prepare_creation(object: &mut Document, finalizer: &str) {
     object.set("status", json!({"phase": "Pending"}));
 }
 
+/// Checks the time for which the data of a deleted volume is kept, on a volume or a class.
+pub(crate) fn keep_time(object: &Document, causes: &mut Causes) {
+    let seconds = object.metadata.annotations.get(storage::KEEP_DELETED);
+    if seconds.is_some_and(|seconds| seconds.parse::<u32>().is_err()) {
+        causes.add(
+            format!("metadata.annotations[{}]", storage::KEEP_DELETED),
+            "must be a number of seconds, such as \"86400\", or \"0\" to erase at once",
+        );
+    }
+}
+
 /// Returns the changes of the fields of the spec that never change, and of those that can be set `once`.
 pub(crate) fn changes(stored: &Document, next: &Document, fixed: &[&str], once: &[&str]) -> Causes {
     let mut causes = Causes::default();

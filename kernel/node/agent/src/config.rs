@@ -1,7 +1,7 @@
 //! Configuration of an agent.
 use crate::{
     pod::resource_config::ResourceConfig,
-    pressure::PressureConfig,
+    pressure::{PressureConfig, Signal},
     settings::{PodSettings, RegistrySettings},
 };
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
@@ -244,7 +244,8 @@ impl AgentConfig {
             pods_dir: self.pods_dir(),
             kubelet_dir: self.kubelet_dir.clone(),
             runtime_cgroup: self.runtime_cgroup(),
-            min_free_bytes: self.pressure.thresholds.min_free_bytes(&self.data),
+            min_free_bytes: self.pressure.thresholds.min_free(Signal::Space, &self.data),
+            min_free_inodes: self.pressure.thresholds.min_free(Signal::Inodes, &self.data),
         }
     }
 

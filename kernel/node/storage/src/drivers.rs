@@ -20,7 +20,10 @@ use sampan_node_plugins::{
     storage::{AccessMode, Volume},
 };
 use serde_json::Value;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 pub struct Drivers {
     host: Arc<PluginHost>,
@@ -28,10 +31,10 @@ pub struct Drivers {
 }
 
 impl Drivers {
-    pub fn new(config: &StorageConfig, host: Arc<PluginHost>) -> Arc<Self> {
+    pub fn new(config: &StorageConfig, host: Arc<PluginHost>, deleted_bytes: Arc<AtomicU64>) -> Arc<Self> {
         Arc::new(Drivers {
             host,
-            machine: Machine::new(config),
+            machine: Machine::new(config, deleted_bytes),
         })
     }
 

@@ -108,22 +108,25 @@ impl ImageFile {
         run("resize2fs", &[], &device.path)
     }
 
-    /// Copies the image as of one moment. Writers of a mounted image wait meanwhile.
-    pub fn copy(&self, mounted_at: Option<&Path>, target: &ImageFile) -> io::Result<()> {
+    /// Copies the image as of one moment. Writers of a mounted image wait meanwhile. `make_room` gets the bytes of a copy
+    /// that cannot share the image's blocks.
+    pub fn copy(&self, mounted_at: Option<&Path>, target: &ImageFile, make_room: impl FnOnce(u64)) -> io::Result<()> {
         let from = File::open(&self.0)?;
         let to = target.create()?;
         let root = mounted_at.map(File::open).transpose()?;
         root.iter().try_for_each(ioctl::freeze)?;
-        let copied = rustix::fs::ioctl_ficlone(&to, &from).or_else(|_| copy_sparse(&from, &to));
+        let copied = rustix::fs::ioctl_ficlone(&to, &from).or_else(|_| copy_sparse(&from, &to, make_room));
         root.iter().try_for_each(ioctl::thaw)?;
         copied.and_then(|()| to.sync_all())
     }
 }
 
-fn copy_sparse(from: &File, to: &File) -> io::Result<()> {
+fn copy_sparse(from: &File, to: &File, make_room: impl FnOnce(u64)) -> io::Result<()> {
+    let bytes = from.metadata()?.blocks() * 512;
+    make_room(bytes);
     // A copy that fills the disk would cause I/O errors in all sparse images.
     let disk = rustix::fs::fstatvfs(to)?;
-    if from.metadata()?.blocks() * 512 > disk.f_bavail * disk.f_frsize {
+    if bytes > disk.f_bavail * disk.f_frsize {
         return Err(io::Error::other(
             "the node does not have enough free storage for the copy",
         ));

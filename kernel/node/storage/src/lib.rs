@@ -4,6 +4,7 @@
 //! it for pods, after `attach` if it is on a file server. They ask `drivers` what to do, and do it in the `store`. `capacity`
 //! and `health` report what the drivers say about the node and its volumes. Every step can be repeated after a crash.
 //! While no server answers, `remount` repeats a pod's last mount of a local volume.
+//! `deleted` keeps the data of deleted volumes for a time.
 //! `moment` gives the pod of a backup a copy of a volume.
 //! `csi_volumes` passes the volumes of CSI drivers on to `csi`, which calls the drivers.
 mod access;
@@ -13,6 +14,7 @@ mod claimed;
 mod compare;
 pub mod csi;
 mod csi_volumes;
+mod deleted;
 mod disk_usage;
 mod drivers;
 mod fence;
@@ -90,6 +92,8 @@ pub struct StorageConfig {
     pub runtime_cgroup: RuntimeCgroup,
     /// The free space below which the node evicts pods.
     pub min_free_bytes: u64,
+    /// The free inodes below which the node evicts pods.
+    pub min_free_inodes: u64,
 }
 
 /// Why a pod cannot have one of its volumes, in the kubelet's words.
@@ -140,6 +144,7 @@ enum StorageError {
 /// The volumes of a node. Without any, it has only its watches.
 pub struct Storage {
     node: String,
+    boot: String,
     rootless: bool,
     min_free_bytes: u64,
     plane: ControlPlane,
@@ -183,14 +188,16 @@ impl Storage {
         writer: &BatchWriter,
         plugins: &Arc<PluginHost>,
     ) -> Arc<Self> {
+        let store = Store::new(config);
         Arc::new(Storage {
             node: config.name.clone(),
+            boot: config.boot.clone(),
             rootless: config.rootless,
             min_free_bytes: config.min_free_bytes,
             plane: plane.clone(),
-            drivers: Drivers::new(config, plugins.clone()),
+            drivers: Drivers::new(config, plugins.clone(), store.deleted.disk_bytes.clone()),
             csi: Csi::new(csi_volumes::config(config), plane.clone(), writer.clone()),
-            store: Store::new(config),
+            store,
             nfs: nfs::NfsMounts::new(config),
             kubelet_pods: KubeletPods::new(config),
             fences: fence::Fences::default(),

@@ -58,6 +58,20 @@ impl Storage {
             add("kubelet_volume_stats_inodes_used", "Used inodes in the volume.", taken);
         }
 
+        let deleted = self.store.deleted.all();
+        let bytes = deleted.iter().filter_map(|record| record.disk_bytes).sum();
+        let mut add = |name, help, value| exposition.add(name, help, sampan_metrics::labels(&[]), Value::Gauge(value));
+        add(
+            "sampan_deleted_volumes",
+            "Deleted volumes whose data the node keeps.",
+            deleted.len() as u64,
+        );
+        add(
+            "sampan_deleted_volume_bytes",
+            "Space that the deleted volumes take on the node's disk and on file servers.",
+            bytes,
+        );
+
         exposition.text()
     }
 

@@ -110,6 +110,7 @@ impl Storage {
         let incoming = self.volumes_dir.join(format!("{INCOMING}{name}"));
         let dir = self.volumes_dir.join(name);
         remove(&incoming)?;
+        self.store.make_room(bytes);
         // A copy that fills the disk would cause I/O errors in all sparse images.
         if bytes > self.store.free_bytes()? {
             let message = format!("the node {} does not have {bytes} bytes of free storage", self.node);

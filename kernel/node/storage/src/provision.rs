@@ -1,5 +1,9 @@
 //! Creates, expands, copies and deletes volumes as their drivers decide. All functions block.
-use super::{Storage, StorageError, drivers::Driver, store::Entry};
+use super::{
+    Storage, StorageError,
+    drivers::Driver,
+    store::{Entry, Record},
+};
 use sampan_node_plugins::storage::{Backing, Layout, Removal};
 
 impl Storage {
@@ -25,14 +29,18 @@ impl Storage {
         Ok(layout.bytes)
     }
 
-    /// Finds the retained data of a volume that a user wrote on its driver's file server. Returns its size.
-    pub(super) fn find_remote(&self, driver: &Driver) -> Result<u64, StorageError> {
+    /// Finds the data of a volume that a user wrote, or that restores a deleted one, on its driver's file server. Returns its size.
+    pub(super) fn find_remote(&self, driver: &Driver, takes_archive: bool) -> Result<u64, StorageError> {
         let name = &driver.volume.name;
         let layout = driver.create(None).ok();
         let layout = layout.filter(|layout| layout.backing == Backing::Remote);
         let layout = layout.ok_or_else(|| StorageError::Missing(name.clone()))?;
         let staging = driver.stage(&layout, 0)?;
-        self.store.lock(name)?.find_remote(&layout, &staging)?;
+        let entry = self.store.lock(name)?;
+        if takes_archive {
+            entry.take_back_remote_archive(&staging)?;
+        }
+        entry.find_remote(&layout, &staging)?;
         Ok(layout.bytes)
     }
 
@@ -62,23 +70,37 @@ impl Storage {
         Ok(layout.bytes)
     }
 
-    /// Erases or archives the driver's volume. Only a remote one needs its driver to exist.
-    pub(super) fn delete(&self, driver: &Driver) -> Result<(), StorageError> {
+    /// Archives the driver's volume, or keeps it with this record, or erases it. Only a remote one needs its driver to exist.
+    pub(super) fn delete(&self, driver: &Driver, record: Option<Record>) -> Result<(), StorageError> {
         let entry = self.store.lock(&driver.volume.name)?;
         let mut parameters = driver.volume.parameters.iter();
         let is_archived = parameters.any(|(name, value)| name == "onDelete" && value == "archive");
-        match self.store.layout(&driver.volume.name) {
-            Ok(Some(layout)) if layout.backing == Backing::Remote => {
-                entry.delete_remote(driver.delete(&layout)?, &driver.stage(&layout, 0)?)?;
+        let layout = self.store.layout(&driver.volume.name);
+
+        let removal = match &layout {
+            Ok(None) => return Ok(entry.delete()?),
+            Ok(Some(layout)) if layout.backing == Backing::Remote || driver.plugin().is_some() => {
+                driver.delete(layout)?
             }
-            Ok(Some(layout)) if driver.plugin().is_some() => match driver.delete(&layout)? {
-                Removal::Archive => entry.archive()?,
-                Removal::Erase => entry.delete()?,
-            },
             // No driver can be asked: the slot is empty, or the layout is damaged. The data is still archived if its
             // class says so.
-            Ok(Some(_)) | Err(_) if is_archived => entry.archive()?,
-            _ => entry.delete()?,
+            _ if is_archived => Removal::Archive,
+            _ => Removal::Erase,
+        };
+        let record = record.filter(|_| removal == Removal::Erase);
+
+        match (layout.ok().flatten(), record) {
+            (Some(layout), record) if layout.backing == Backing::Remote => {
+                let staging = driver.stage(&layout, 0)?;
+                match record {
+                    Some(record) => entry.keep_remote(record, &staging)?,
+                    None => entry.delete_remote(removal, &staging)?,
+                }
+            }
+            (Some(layout), Some(_)) if layout.backing == Backing::Memory => entry.delete()?,
+            (_, Some(record)) => entry.keep(record.on_node())?,
+            (_, None) if removal == Removal::Archive => entry.archive()?,
+            (_, None) => entry.delete()?,
         }
         Ok(())
     }

@@ -76,6 +76,7 @@ mod tests {
             kubelet_dir: PathBuf::new(),
             runtime_cgroup: Default::default(),
             min_free_bytes: 0,
+            min_free_inodes: 0,
         });
         let layout = Layout {
             backing: Backing::Directory,

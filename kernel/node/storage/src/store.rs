@@ -10,18 +10,22 @@
 //! | `driver` | the slot of the driver that created the volume |
 //! | `spare` | an empty file: a move has sent or received this copy, and the node has not owned it since |
 //! | `project` | the number of a directory's project quota |
+//! | `deleted.json` | the record of a deleted volume whose data is kept |
 //! | `attached`, `share/`, `fuse.log` | of a remote volume: the note of an attachment, the whole share, the output of FUSE |
+mod deleted;
 mod limits;
 mod mounts;
 mod overlays;
 mod remote;
 mod spare;
 
+pub use deleted::{Record, Time};
 pub use mounts::detach;
 pub use spare::SPARE;
 
 use super::{image::ImageFile, mount_flags::mount_flags};
 use crate::{StorageConfig, claimed::ClaimedVolume};
+use deleted::{DeletedVolumes, FreeSpace};
 use parking_lot::{Condvar, Mutex};
 use rustix::{
     fs::{Mode, OFlags, ResolveFlags, openat2},
@@ -85,6 +89,7 @@ pub struct Store {
     daemons: RuntimeCgroup,
     locked: Mutex<HashSet<String>>,
     unlocked: Condvar,
+    pub deleted: DeletedVolumes,
 }
 
 /// The lock of one volume or snapshot, which need not exist.
@@ -96,8 +101,14 @@ pub struct Entry<'a> {
 
 impl Store {
     pub fn new(config: &StorageConfig) -> Self {
+        let root = config.data.join("volumes");
+        let thresholds = FreeSpace {
+            bytes: config.min_free_bytes,
+            inodes: config.min_free_inodes,
+        };
         Store {
-            root: config.data.join("volumes"),
+            deleted: DeletedVolumes::load(&root, (config.data.clone(), thresholds)),
+            root,
             pods: config.pods_dir.clone(),
             daemons: config.runtime_cgroup.clone(),
             locked: Mutex::default(),
@@ -258,6 +269,9 @@ impl Entry<'_> {
                 self.grow(layout, image, &[])
             }
             (Backing::Image(image), None) => {
+                // The metadata of an empty file system takes a few percent.
+                self.store
+                    .make_room(layout.bytes / if image.preallocated { 1 } else { 16 });
                 self.image().format(image, layout.bytes)?;
                 let root = self.mount(layout, &[])?;
                 // Databases refuse a directory that is not empty, and e2fsck creates this one when it needs it.
@@ -288,7 +302,9 @@ impl Entry<'_> {
 
     fn copy_to(self, target: &Entry<'_>) -> io::Result<()> {
         self.check_synced()?;
-        self.image().copy(self.mounted_at()?.as_deref(), &target.image())
+        let make_room = |bytes| self.store.make_room(bytes);
+        self.image()
+            .copy(self.mounted_at()?.as_deref(), &target.image(), make_room)
     }
 
     fn save(&self, layout: &Layout) -> io::Result<()> {
@@ -330,20 +346,27 @@ impl Entry<'_> {
 
     pub fn modify(&self, layout: &Layout) -> io::Result<()> {
         if let Backing::Image(image) = &layout.backing {
-            // A failed preallocation would keep the blocks that it got, and so fill the disk.
-            let missing = layout.bytes.saturating_sub(self.image().0.metadata()?.blocks() * 512);
-            if image.preallocated && missing > self.store.free_bytes()? {
-                return Err(io::Error::other(
-                    "the node does not have enough free storage to preallocate the image",
-                ));
-            }
-            self.image().extend(image, layout.bytes)?;
+            self.extend(image, layout.bytes)?;
         }
         self.save(layout)
     }
 
+    fn extend(&self, image: &Image, bytes: u64) -> io::Result<()> {
+        let missing = bytes.saturating_sub(self.image().0.metadata()?.blocks() * 512);
+        if image.preallocated && missing > 0 {
+            self.store.make_room(missing);
+            // A failed preallocation would keep the blocks that it got, and so fill the disk.
+            if missing > self.store.free_bytes()? {
+                return Err(io::Error::other(
+                    "the node does not have enough free storage to preallocate the image",
+                ));
+            }
+        }
+        self.image().extend(image, bytes)
+    }
+
     fn grow(&self, layout: &Layout, image: &Image, flags: &[MountFlag]) -> io::Result<()> {
-        self.image().extend(image, layout.bytes)?;
+        self.extend(image, layout.bytes)?;
         let grown = self.image().grow_mounted(image, &self.mount(layout, flags)?);
         self.unmount_if_unused()?;
         // A mounted ext4 grows only with CAP_SYS_RESOURCE, which a node in a container may lack.

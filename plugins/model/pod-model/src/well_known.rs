@@ -112,6 +112,12 @@ pub const VOLUME_SOURCE: &str = "storage.sampan.dev/source";
 /// This annotation tells a node to delete the data of an object.
 pub const DELETE_DATA: &str = "storage.sampan.dev/delete-data";
 
+/// This annotation of a StorageClass or a volume has the seconds for which a node keeps the data after the volume's deletion.
+pub const KEEP_DELETED: &str = "storage.sampan.dev/keep-deleted-seconds";
+
+/// A new volume has this annotation until it is bound. No pod has written to it, so its data is never retained or kept.
+pub const PROVISIONING: &str = "storage.sampan.dev/provisioning";
+
 /// This annotation of a volume names the node to which it moves.
 pub const MOVE_TO: &str = "storage.sampan.dev/move-to";
 

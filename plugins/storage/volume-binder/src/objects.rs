@@ -20,8 +20,10 @@ pub const NODE: &str = well_known::STORAGE_NODE;
 pub const SOURCE: &str = well_known::VOLUME_SOURCE;
 /// Annotation: the node is to delete the data.
 pub const DELETE_DATA: &str = well_known::DELETE_DATA;
-/// Annotation of a new volume until it is bound. No pod has written to it, so it is never retained.
-pub const PROVISIONING: &str = "storage.sampan.dev/provisioning";
+/// Annotation of a new volume until it is bound.
+pub const PROVISIONING: &str = well_known::PROVISIONING;
+/// Annotation of a class or a volume: the seconds for which a node keeps the data after the volume's deletion.
+pub const KEEP_DELETED: &str = well_known::KEEP_DELETED;
 /// Annotation of a volume: the node that its data is moving to.
 pub const MOVE_TO: &str = well_known::MOVE_TO;
 pub const SELECTED_NODE: &str = well_known::SELECTED_NODE;

@@ -2,8 +2,8 @@
 use crate::{
     Reconciliation, capacity,
     objects::{
-        ATTRIBUTES_CLASSES, NO_PROVISIONER, NODE, PLUGINS, PROVISIONED_BY, PROVISIONING, SNAPSHOTS, SOURCE, VOLUMES,
-        claim_ref, data_source, node_of, selector, selects,
+        ATTRIBUTES_CLASSES, KEEP_DELETED, NO_PROVISIONER, NODE, PLUGINS, PROVISIONED_BY, PROVISIONING, SNAPSHOTS,
+        SOURCE, VOLUMES, claim_ref, data_source, node_of, selector, selects,
     },
     parsed::{Claim, Class, SnapshotSpec},
     snapshot,
@@ -82,6 +82,9 @@ impl Reconciliation<'_> {
         }
         if let Some((data, _)) = source {
             volume[PersistentVolume::METADATA][ObjectMeta::ANNOTATIONS][SOURCE] = data.into();
+        }
+        if let Some(seconds) = keep_seconds(claim, class) {
+            volume[PersistentVolume::METADATA][ObjectMeta::ANNOTATIONS][KEEP_DELETED] = seconds.into();
         }
 
         self.plan.create(VOLUMES, "", volume);
@@ -166,6 +169,17 @@ impl Reconciliation<'_> {
             )
         })
     }
+}
+
+/// Returns for how long a new volume's data is kept after its deletion, unless the default holds. The volume has its own copy
+/// of the class's time, since the class may be deleted first. Nobody asks for the data of an ephemeral volume or of a backup's
+/// copy again, and it would displace that of other volumes.
+fn keep_seconds<'a>(claim: &Claim, class: &'a Class) -> Option<&'a str> {
+    let owner = claim.controller_ref();
+    if owner.is_some_and(|owner| matches!(owner.kind(), "Pod" | "VolumeBackup")) {
+        return Some("0");
+    }
+    class.annotation(KEEP_DELETED)
 }
 
 fn new_volume(claim: &Claim, class: &Class, node: &str) -> Value {

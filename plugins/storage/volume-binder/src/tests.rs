@@ -1,7 +1,7 @@
 //! Tests of what the controller leaves to external provisioners, resizers and snapshotters, and of how much it reads.
 use crate::{
     Reconciliation, VolumeBinder,
-    objects::{ATTRIBUTES_CLASSES, CLAIMS, NODE, PROVISIONED_BY, SELECTED_NODE, SNAPSHOTS, VOLUMES},
+    objects::{ATTRIBUTES_CLASSES, CLAIMS, KEEP_DELETED, NODE, PROVISIONED_BY, SELECTED_NODE, SNAPSHOTS, VOLUMES},
 };
 use sampan_sdk::controller::{Controller, FakeSnapshot, Key, Object, Operation, Plan, Query, Snapshot};
 use serde_json::{Value, json};
@@ -257,4 +257,25 @@ fn an_unreadable_free_volume_holds_up_no_claim() {
         "spec": {"storageClassName": "disks", "csi": 1}});
     let (_, after) = reconcile(CLAIMS, &json!([class("Immediate"), claim(), free, volume()]));
     assert_eq!(after["status"]["phase"], "Bound");
+}
+
+#[test]
+fn a_new_volume_is_kept_as_its_class_says_unless_its_claim_is_short_lived() {
+    let driver = json!({"apiVersion": "sampan.dev/v1alpha1", "kind": "Plugin", "metadata": {"name": "local"},
+        "spec": {"world": "storage", "slot": DRIVER, "mode": "Active"}});
+    let node = json!({"kind": "Node", "metadata": {"name": "n1"},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    let mut class = class("Immediate");
+    class["metadata"]["annotations"][KEEP_DELETED] = "60".into();
+    for (owner, seconds) in [("StatefulSet", "60"), ("Pod", "0"), ("VolumeBackup", "0")] {
+        let mut claim = claim();
+        claim["metadata"]["ownerReferences"] = json!([{"kind": owner, "name": "o", "uid": "o", "controller": true}]);
+        let mut state = FakeSnapshot::from_json(&json!([driver, node, class, claim]));
+        let plan = VolumeBinder
+            .reconcile(&Key::new(CLAIMS, "shop", "a"), &state, 0)
+            .unwrap();
+        state.apply(&plan);
+        let volume = state.get(&Key::new(VOLUMES, "", "pvc-u1")).unwrap();
+        assert_eq!(volume.annotation(KEEP_DELETED), Some(seconds), "{owner}");
+    }
 }

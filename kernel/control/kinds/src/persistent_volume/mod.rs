@@ -64,6 +64,7 @@ fn validate(volume: &Document, causes: &mut Causes) {
     let spec = volume.get(PersistentVolume::SPEC);
     volume::modes("spec", spec.json(), causes);
     volume::size("spec.capacity", spec.capacity().json(), causes);
+    volume::keep_time(volume, causes);
 
     export("spec", spec.nfs().json(), causes);
     if spec.host_path().is_set() {

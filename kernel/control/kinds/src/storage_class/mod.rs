@@ -57,6 +57,7 @@ pub(crate) const ATTRIBUTES_CLASS: Strategy = Strategy {
 };
 
 fn validate(class: &Document, causes: &mut Causes) {
+    volume::keep_time(class, causes);
     if class.get(StorageClass::PROVISIONER).is_empty() {
         causes.add("provisioner", "required: a driver such as local, image or memory");
     }

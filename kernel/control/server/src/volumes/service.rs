@@ -30,6 +30,7 @@ impl rpc::volumes_server::Volumes for Volumes {
 
     async fn measure(&self, request: Request<rpc::MeasureVolumesRequest>) -> RpcResult<rpc::MeasureVolumesResponse> {
         authorization::check_admin(&caller(&request)?, "measure volumes")?;
+        let request = request.into_inner();
         let with_volumes: BTreeSet<String> = {
             let state = self.replica.snapshot();
             let volumes = Selection::of(storage::VOLUMES);
@@ -44,8 +45,7 @@ impl rpc::volumes_server::Volumes for Volumes {
         let asked = nodes.map(|(name, node)| async move {
             let measured = async {
                 let node = node?;
-                node.answer(MEASURE_TIMEOUT, client(&node).measure(rpc::MeasureVolumesRequest {}))
-                    .await
+                node.answer(MEASURE_TIMEOUT, client(&node).measure(request)).await
             };
             (name, measured.await)
         });
@@ -53,13 +53,16 @@ impl rpc::volumes_server::Volumes for Volumes {
         let mut response = rpc::MeasureVolumesResponse::default();
         for (node, measured) in join_all(asked).await {
             match measured {
-                Ok(measured) => response
-                    .volumes
-                    .extend(measured.volumes.into_iter().map(|usage| rpc::VolumeUsage {
-                        node: node.clone(),
-                        ..usage
-                    })),
-                Err(_) if !with_volumes.contains(&node) => {}
+                Ok(mut measured) => {
+                    // A node speaks only for itself.
+                    let of_volumes = measured.volumes.iter_mut().map(|usage| &mut usage.node);
+                    let of_deleted = measured.deleted.iter_mut().map(|volume| &mut volume.node);
+                    of_volumes.chain(of_deleted).for_each(|name| name.clone_from(&node));
+                    response.volumes.append(&mut measured.volumes);
+                    response.deleted.append(&mut measured.deleted);
+                }
+                // Any node may keep deleted volumes.
+                Err(_) if !with_volumes.contains(&node) && !request.only_deleted => {}
                 Err(error) => response.problems.push(rpc::NodeProblem {
                     node,
                     message: error.message,
@@ -67,6 +70,16 @@ impl rpc::volumes_server::Volumes for Volumes {
             }
         }
         Ok(Response::new(response))
+    }
+
+    async fn erase(&self, request: Request<rpc::EraseVolumeRequest>) -> RpcResult<rpc::VolumeStepResponse> {
+        authorization::check_admin(&caller(&request)?, "erase deleted volumes")?;
+        let request = request.into_inner();
+        let node = self.nodes.node_named(&request.node)?;
+        let answer = client(&node).erase(request).await;
+        Ok(Response::new(
+            answer.map_err(|status| explain(&node, status))?.into_inner(),
+        ))
     }
 
     async fn browse(&self, request: Request<rpc::BrowseVolumeRequest>) -> RpcResult<Self::BrowseStream> {

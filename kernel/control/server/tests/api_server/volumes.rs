@@ -34,7 +34,11 @@ async fn a_node_cannot_reach_the_files_of_volumes() {
     let server = TestServer::start().await;
     let mut client = VolumesClient::new(server.agent("n1"));
     let codes = [
-        client.measure(rpc::MeasureVolumesRequest {}).await.unwrap_err().code(),
+        client
+            .measure(rpc::MeasureVolumesRequest::default())
+            .await
+            .unwrap_err()
+            .code(),
         client
             .browse(rpc::BrowseVolumeRequest::default())
             .await
@@ -42,7 +46,12 @@ async fn a_node_cannot_reach_the_files_of_volumes() {
             .code(),
         client.export(rpc::VolumeClaim::default()).await.unwrap_err().code(),
         client.import(futures::stream::empty()).await.unwrap_err().code(),
+        client
+            .erase(rpc::EraseVolumeRequest::default())
+            .await
+            .unwrap_err()
+            .code(),
     ];
-    assert_eq!(codes, [tonic::Code::PermissionDenied; 4]);
+    assert_eq!(codes, [tonic::Code::PermissionDenied; 5]);
     server.stop().await;
 }

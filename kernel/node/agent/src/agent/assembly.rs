@@ -75,6 +75,12 @@ pub async fn assemble(
     };
     let network = parts.network.map(start).transpose().inspect_err(|_| plugins.close());
 
+    let storage = Storage::new(&config.storage(), &plane, &writer, &plugins);
+    let volumes = storage.clone();
+    parts
+        .store
+        .set_free_space(Box::new(move |dir, is_short| volumes.free_space(dir, is_short)));
+
     let (inputs, receiver) = mpsc::unbounded_channel();
     let node = Node {
         is_simulated: false,
@@ -83,7 +89,7 @@ pub async fn assemble(
         token_key: Default::default(),
         devices: devices::of_node(&config, &identity),
         pinning: parts.pinning,
-        storage: Storage::new(&config.storage(), &plane, &writer, &plugins),
+        storage,
         plugins,
         addresses,
         writer,

@@ -154,6 +154,7 @@ impl Agent {
         let (mut tasks, registered) = spawn_control_plane_tasks(&node, asks);
         tasks.extend([
             spawn_loop(eviction::monitor(node.clone())),
+            spawn_loop(node.storage.clone().expire_deleted()),
             spawn_loop(monitor_disk(node.config.data.clone(), node.identity.readiness.clone())),
             spawn_loop(rootless_ingress::serve(node.clone())),
         ]);

@@ -29,11 +29,20 @@ const MIN_IMAGE_AGE: Millis = 120_000;
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(30);
 const EVICTION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The disk does not count while deleted volumes are giving their space back.
 fn shortages(node: &Node) -> Vec<Shortage> {
-    node.config
-        .pressure
-        .thresholds
-        .shortages(|signal| signal.measure(&node.config.data))
+    let data = &node.config.data;
+    let is_freeing = node.storage.is_freeing_space(data);
+    let measure = |signal: Signal| signal.measure(data).filter(|_| !(is_freeing && signal.is_of_disk()));
+    node.config.pressure.thresholds.shortages(measure)
+}
+
+/// Returns whether the disk is so full that images are collected. The space of deleted volumes counts as free.
+fn collects_images(node: &Node) -> bool {
+    Signal::Space.measure(&node.config.data).is_some_and(|mut space| {
+        space.available += node.storage.deleted_bytes(&node.config.data);
+        node.config.pressure.collects_images(space)
+    })
 }
 
 /// Updates the node's conditions, and returns the current shortages.
@@ -69,9 +78,7 @@ pub(crate) async fn monitor(node: Arc<Node>) {
             }
             found = measure(&node);
         } else if collected.elapsed() >= IMAGE_INTERVAL {
-            let space = || Signal::Space.measure(&node.config.data);
-            let is_full = || space().is_some_and(|space| node.config.pressure.collects_images(space));
-            images.collect(&node, MIN_IMAGE_AGE, is_full).await;
+            images.collect(&node, MIN_IMAGE_AGE, || collects_images(&node)).await;
             collected = Instant::now();
         }
 

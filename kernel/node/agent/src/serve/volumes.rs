@@ -16,10 +16,25 @@ impl rpc::volumes_server::Volumes for Service {
         request: Request<rpc::MeasureVolumesRequest>,
     ) -> Result<Response<rpc::MeasureVolumesResponse>, Status> {
         authorization::check(&request)?;
+        let volumes = if request.get_ref().only_deleted {
+            Vec::new()
+        } else {
+            self.0.usage().await?
+        };
         Ok(Response::new(rpc::MeasureVolumesResponse {
-            volumes: self.0.usage().await?,
+            volumes,
             problems: Vec::new(),
+            deleted: self.0.deleted(),
         }))
+    }
+
+    async fn erase(
+        &self,
+        request: Request<rpc::EraseVolumeRequest>,
+    ) -> Result<Response<rpc::VolumeStepResponse>, Status> {
+        authorization::check(&request)?;
+        self.0.erase_deleted(&request.get_ref().uid).await?;
+        Ok(Response::new(rpc::VolumeStepResponse {}))
     }
 
     async fn browse(&self, request: Request<rpc::BrowseVolumeRequest>) -> Result<Response<Self::BrowseStream>, Status> {

@@ -174,9 +174,9 @@ impl Thresholds {
         amounts.collect()
     }
 
-    /// Returns the free bytes that the disk with this directory must keep.
-    pub fn min_free_bytes(&self, dir: &Path) -> u64 {
-        let known = self.0.get(&Signal::Space).zip(Signal::Space.measure(dir));
+    /// Returns the free bytes or inodes that the disk with this directory must keep.
+    pub fn min_free(&self, signal: Signal, dir: &Path) -> u64 {
+        let known = self.0.get(&signal).zip(signal.measure(dir));
         known.map_or(0, |(threshold, disk)| threshold.of(disk.capacity))
     }
 

@@ -6,20 +6,27 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 pub struct Machine {
     name: String,
     rootless: bool,
     volumes: PathBuf,
+    /// The space of deleted volumes. It counts as free, since the node erases them for a volume that needs it.
+    deleted_bytes: Arc<AtomicU64>,
 }
 
 impl Machine {
-    pub fn new(config: &StorageConfig) -> Self {
+    pub fn new(config: &StorageConfig, deleted_bytes: Arc<AtomicU64>) -> Self {
         Machine {
             name: config.name.clone(),
             rootless: config.rootless,
             volumes: config.data.join("volumes"),
+            deleted_bytes,
         }
     }
 
@@ -35,7 +42,7 @@ impl Machine {
             file_systems: image::file_systems(),
             has_quotas: ioctl::has_project_quotas(&root),
             has_nfs: has_nfs(),
-            free_bytes: disk.f_bavail * disk.f_frsize,
+            free_bytes: disk.f_bavail * disk.f_frsize + self.deleted_bytes.load(Relaxed),
             memory_bytes: machine.totalram * u64::from(machine.mem_unit),
         })
     }

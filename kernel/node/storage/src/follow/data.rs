@@ -152,6 +152,9 @@ impl Storage {
         if is_discarded(object) && is_deleted() {
             return Ok(None);
         }
+        if !is_snapshot && !is_discarded(object) {
+            self.take_back(object).await?;
+        }
         if let Some(layout) = remote_layout(object) {
             let name = name.clone();
             self.blocking(move |storage| Ok(storage.store.lock(&name)?.adopt(&layout)?))
@@ -159,16 +162,7 @@ impl Storage {
         }
 
         if is_discarded(object) {
-            let driver = if is_snapshot {
-                None
-            } else {
-                Some(self.drivers.of(object).await?)
-            };
-            self.blocking(move |storage| match driver {
-                Some(driver) => storage.delete(&driver),
-                None => Ok(storage.store.lock(&name)?.delete()?),
-            })
-            .await?;
+            self.discard_data(object, name).await?;
             return Ok(Some(Report::Deleted));
         }
 
@@ -188,6 +182,18 @@ impl Storage {
         Ok(Some(Report::Bytes(bytes)))
     }
 
+    /// Deletes the data called `name`. That of a snapshot is never kept.
+    async fn discard_data(self: &Arc<Self>, object: &Object, name: String) -> Result<(), StorageError> {
+        if object.kind == "VolumeSnapshot" {
+            return self
+                .blocking(move |storage| Ok(storage.store.lock(&name)?.delete()?))
+                .await;
+        }
+        let driver = self.drivers.of(object).await?;
+        let record = self.record_of(object).await?;
+        self.blocking(move |storage| storage.delete(&driver, record)).await
+    }
+
     /// Makes the data called `name` exist, with at least the wanted size. Returns its size.
     async fn provide(
         self: &Arc<Self>,
@@ -198,6 +204,7 @@ impl Storage {
         let meta = &object.metadata;
         let source = meta.annotations.get(storage::SOURCE).cloned();
         let data = name.clone();
+        let restores = meta.annotations.contains_key(storage::RESTORES);
 
         Ok(
             match self.blocking(move |storage| Ok(storage.store.layout(&data)?)).await? {
@@ -212,10 +219,13 @@ impl Storage {
                     let driver = self.drivers.of(&volume).await?;
                     self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
                 }
-                // A volume that a user wrote names existing data, and the name may be mistyped.
-                None if !meta.annotations.contains_key(PROVISIONED_BY) => {
+                // A volume that a user wrote names existing data, and the name may be mistyped. The data of a deleted one may
+                // have been erased.
+                None if restores || !meta.annotations.contains_key(PROVISIONED_BY) => {
+                    let takes_archive = restores && storage::is_archived(object);
                     let driver = self.drivers.of(object).await?;
-                    self.blocking(move |storage| storage.find_remote(&driver)).await?
+                    self.blocking(move |storage| storage.find_remote(&driver, takes_archive))
+                        .await?
                 }
                 _ => {
                     let driver = self.drivers.of(object).await?;

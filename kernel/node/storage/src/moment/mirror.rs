@@ -366,7 +366,10 @@ impl Pass {
         let disk = system::statvfs(to.parent().unwrap_or(to))?;
         let lacks_inodes = disk.f_favail < (disk.f_files / 10).min(100_000);
         if lacks_inodes || disk.f_bavail * disk.f_frsize < self.reserved_bytes.load(Relaxed) {
-            return Err(io::Error::other("the node's disk has no room for the copy"));
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                "the node's disk has no room for the copy",
+            ));
         }
         Ok(())
     }

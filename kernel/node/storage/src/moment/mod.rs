@@ -89,9 +89,21 @@ impl Storage {
             let uid = |dir: &Path| Some(dir.parent()?.file_name()?.to_str()?.to_owned());
             Ok(writing.filter_map(|(_, dir)| uid(&dir)).collect())
         };
-        let mirror = Mirror::new(&record.path, &target, self.min_free_bytes + MARGIN_BYTES);
-        let paused = copy(mirror?, max_pause, || writers().map(freeze::of_pods));
-        let paused = paused.inspect_err(|_| drop(fs::remove_dir_all(&target)));
+        let least_free = self.min_free_bytes + MARGIN_BYTES;
+        let attempt = || {
+            let mirror = Mirror::new(&record.path, &target, least_free)?;
+            let paused = copy(mirror, max_pause, || writers().map(freeze::of_pods));
+            paused.inspect_err(|_| drop(fs::remove_dir_all(&target)))
+        };
+        // Only a failure tells that the copy needs room: it may share the volume's blocks.
+        let paused = attempt().or_else(|error| {
+            if error.kind() != io::ErrorKind::StorageFull || self.deleted_bytes(dir) == 0 {
+                return Err(error);
+            }
+            self.store
+                .make_room(crate::disk_usage(&record.path).bytes + MARGIN_BYTES);
+            attempt()
+        });
         // The pod tries again, and waits at the fence.
         if self.fences.is_importing(&record.volume) {
             return Err(StorageError::Refused("the volume is being imported".to_owned()));

@@ -157,6 +157,7 @@ mod tests {
             daemons: Default::default(),
             locked: Default::default(),
             unlocked: Default::default(),
+            deleted: Default::default(),
         };
         let [entry, copy] = ["volume", "copy"].map(|name| store.lock(name).unwrap());
         private_dir(&entry.dir).unwrap();

@@ -138,11 +138,21 @@ impl Entry<'_> {
         opened.map_err(|error| io::Error::other(format!("no directory {}: {error}", self.name)))
     }
 
-    fn with_share(&self, staging: &Staging, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    pub(super) fn with_share(&self, staging: &Staging, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+        self.with_share_of(&self.name, staging, work)
+    }
+
+    /// Mounts the share of the volume with this name in this entry, for the time of the work.
+    pub(super) fn with_share_of(
+        &self,
+        volume: &str,
+        staging: &Staging,
+        work: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
         let path = self.dir.join(SHARE);
         detach(&path)?;
         private_dir(&path)?;
-        let done = share::mount(staging, &self.name, &path, &self.dir.join(LOG), &self.store.daemons)
+        let done = share::mount(staging, volume, &path, &self.dir.join(LOG), &self.store.daemons)
             .and_then(|()| work(&path).map_err(|error| io::Error::other(format!("in the share: {error}"))));
         done.and(detach(&path))
     }

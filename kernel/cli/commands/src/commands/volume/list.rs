@@ -1,4 +1,5 @@
 //! `volume ls`: claims with their volumes, and what the nodes measure of these.
+use super::deleted;
 use crate::any_object::metadata_of;
 use anyhow::{Result, bail};
 use clap::Args;
@@ -24,6 +25,9 @@ use std::collections::HashMap;
 DISK is the space that the volume takes on its node's disk. BACKUP is the age of the last backup; the \
 column appears once a listed claim has one.
 
+A second table has the deleted volumes whose data a node still keeps. `sampan undo` brings one back, and `sampan volume \
+erase` erases it. A node erases it before ERASED IN if it needs the space.
+
 Examples:
   sampan volume ls
   sampan volume ls -A -o json"
@@ -35,7 +39,7 @@ pub struct ListArgs {
     /// Output format: wide, json or yaml
     #[arg(short = 'o', long, value_name = "FORMAT")]
     output: Option<String>,
-    /// Do not print headers
+    /// Print only the rows of claims, without headers
     #[arg(long)]
     no_headers: bool,
 }
@@ -48,7 +52,7 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
         .await?
         .objects;
     let measured = session
-        .retry(|| async { session.volumes().measure(rpc::MeasureVolumesRequest {}).await })
+        .retry(|| async { session.volumes().measure(rpc::MeasureVolumesRequest::default()).await })
         .await?;
     // Listed last, so that the data of a new volume is no orphan.
     let volumes = session.list(&rpc::Selection::of(storage::VOLUMES)).await?.objects;
@@ -83,13 +87,15 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
     let orphans = Vec::from_iter(measured.volumes.iter().filter(|data| is_orphan(data, &volumes)));
     let orphan =
         |data: &&rpc::VolumeUsage| json!({"node": data.node, "volume": data.volume, "diskBytes": data.disk_bytes});
-    let list = json!({"kind": "VolumeList", "items": items, "orphans": Vec::from_iter(orphans.iter().map(orphan))});
+    let kept = deleted::choose(&measured.deleted, &[], namespace)?;
+    let list = json!({"kind": "VolumeList", "items": items, "orphans": Vec::from_iter(orphans.iter().map(orphan)),
+        "deleted": Vec::from_iter(kept.iter().copied().map(deleted::to_json))});
 
     match format {
         Format::Json => println!("{}", pretty(&list)),
         Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&list)?),
-        Format::Table | Format::Wide if items.is_empty() => terminal::note_no_resources(namespace),
-        Format::Table | Format::Wide => print_table(&items, args, matches!(format, Format::Wide)),
+        Format::Table | Format::Wide if items.is_empty() && kept.is_empty() => terminal::note_no_resources(namespace),
+        Format::Table | Format::Wide => print_tables(&items, &kept, args, matches!(format, Format::Wide)),
         _ => bail!("unsupported output format: use wide, json or yaml"),
     }
 
@@ -111,6 +117,17 @@ fn is_orphan(data: &rpc::VolumeUsage, volumes: &HashMap<&str, ObjectMeta<'_>>) -
         volume.labels().get(storage::NODE_LABEL) != Some(&data.node)
             && !volume.annotations().contains_key(storage::MOVE_TO)
     })
+}
+
+/// Without headers the rows of the two tables could not be told apart, so only those of claims are printed.
+fn print_tables(items: &[Value], kept: &[&rpc::DeletedVolume], args: &ListArgs, wide: bool) {
+    if !items.is_empty() {
+        print_table(items, args, wide);
+    }
+    if !kept.is_empty() && !args.no_headers {
+        let gap = if items.is_empty() { "" } else { "\n" };
+        print!("{gap}{}", deleted::table(kept, args.all_namespaces, wide).to_text(true));
+    }
 }
 
 fn print_table(items: &[Value], args: &ListArgs, wide: bool) {

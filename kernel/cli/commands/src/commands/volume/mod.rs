@@ -1,6 +1,7 @@
-//! `volume`: lists the volumes of claims with their use, reads and writes their files, moves them between nodes, and backs
-//! them up.
+//! `volume`: lists the volumes of claims with their use, reads and writes their files, moves them between nodes, backs
+//! them up, and erases deleted ones.
 mod backup;
+mod deleted;
 mod files;
 mod list;
 mod moving;
@@ -16,6 +17,7 @@ const EXAMPLES: &str = "Examples:
   sampan volume browse data-db-0 /etc
   sampan volume export data-db-0 db.tar
   sampan volume move data-db-0 --to n2 --evict
+  sampan volume erase data-db-1
   sampan volume backup ls data-db-0
   sampan volume restore data-db-0 --replace";
 
@@ -31,7 +33,7 @@ pub struct VolumeArgs {
 
 #[derive(Debug, Subcommand)]
 enum VolumeCommand {
-    /// List claims with their nodes and the space that they use
+    /// List claims with their nodes and the space that they use, and the deleted volumes that nodes keep
     #[command(visible_alias = "list")]
     Ls(list::ListArgs),
     /// List a directory of a claim's volume, or print a file
@@ -42,6 +44,8 @@ enum VolumeCommand {
     Import(files::ImportArgs),
     /// Move a claim's volume to another node
     Move(moving::MoveArgs),
+    /// Erase the data of deleted volumes now, which nodes otherwise keep for a day
+    Erase(deleted::EraseArgs),
     /// Back up claims with restic, and list their backups
     Backup(backup::BackupArgs),
     /// Restore a backup into a claim
@@ -54,6 +58,7 @@ pub async fn run(args: VolumeArgs, session: &Session) -> Result<()> {
         VolumeCommand::Browse(args) => files::browse(args, session).await,
         VolumeCommand::Export(args) => files::export(args, session).await,
         VolumeCommand::Import(args) => files::import(args, session).await,
+        VolumeCommand::Erase(args) => deleted::erase(&args, session).await,
         VolumeCommand::Backup(args) => backup::run(args, session).await,
         VolumeCommand::Restore(args) => backup::restore(&args, session).await,
         VolumeCommand::Move(args) => moving::run(&args, session).await,
