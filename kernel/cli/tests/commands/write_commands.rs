@@ -103,6 +103,20 @@ fn label_annotate_patch_and_edit() {
     assert_eq!(edit("truncate -s 0").out, "Edit cancelled, saved file was empty.\n");
     assert_eq!(edit("sed -i s/\\\"3\\\"/\\\"4\\\"/").out, "configmap/m edited\n");
     assert_eq!(stage.ok("get cm m -o jsonpath={.data.a}"), "4");
+    // Another client writes while the editor is open.
+    let edit_during = |patch: &str, change: &str| {
+        let other = format!(
+            "{} patch cm m -p '{patch}' >/dev/null",
+            harness::paths::binary().display()
+        );
+        edit(&format!(
+            "sh {}",
+            stage.file("editor", &format!("{other}; sed -i {change} \"$1\""))
+        ))
+    };
+    let merged = edit_during(r#"{"data":{"b":"1"}}"#, r#"'s/a: "4"/a: "5"/'"#);
+    assert_eq!(merged.out, "configmap/m edited\n", "{merged:?}");
+    assert_eq!(stage.ok("get cm m -o jsonpath={.data.a}{.data.b}"), "51");
     // The same mistake is saved twice: the second time without another change, so `edit` gives up and keeps a copy.
     let slip = edit("sed -i s/^kind:.*/kind:\\ Oops/");
     assert_eq!(slip.code, 1, "{slip:?}");

@@ -1,6 +1,7 @@
 //! Merges changes into objects: the three kinds of patches, the three-way merge of `apply`, and server-side apply.
 //!
 //! The state applies JSON merge patches itself, so [`merge_patch`] stands there.
+pub mod concurrent;
 pub mod field_manager;
 pub mod json_patch;
 mod lists;

@@ -2,12 +2,16 @@
 //! comments.
 use super::write_args::{Validate, WriteArgs};
 use crate::{any_object::kind_of, targets::TargetArgs};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use sampan_api::rpc;
+use sampan_api::{Reason, rpc};
 use sampan_manifests::{
     doc::{Doc, entries},
     manifest, yaml,
+};
+use sampan_patch::{
+    Lists,
+    concurrent::{self, Conflict},
 };
 use sampan_session::{
     Session, WriteOptions, Written,
@@ -27,6 +31,9 @@ const HEADER: &str = "\
 # reopened with the relevant failures.
 #
 ";
+
+/// Repetitions of a write whose object has changed meanwhile.
+const RETRIES: u32 = 5;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -120,10 +127,48 @@ async fn replace(docs: &[Doc], text: &str, validate: Validate, session: &Session
             continue;
         }
         let options = validate.asked(&WriteArgs::default());
-        write(original, &doc, options, session).await?.warn();
+        write_merged(original, doc.clone(), options, session).await?.warn();
         println!("{} edited", doc.full_name());
     }
     Ok(())
+}
+
+/// Writes an edit, together with the changes that others have made to other fields since it began.
+async fn write_merged(original: &Doc, mut edited: Doc, options: WriteOptions, session: &Session) -> Result<Written> {
+    let mut base = original.clone();
+    let mut retries = 0..RETRIES;
+    loop {
+        match write(&base, &edited, options, session).await {
+            Err(error) if failure::reason(&error) == Some(Reason::Conflict) && retries.next().is_some() => {}
+            result => return result,
+        }
+
+        let stored = session.get(&base.key()).await?.without_managed_fields();
+        ensure!(
+            stored.uid() == base.uid(),
+            "{} has been replaced by another object of that name",
+            base.full_name()
+        );
+        let (merged, conflicts) = concurrent::merge(Lists::of(base.kind), &base.value, &edited.value, &stored.value);
+        ensure!(
+            conflicts.is_empty(),
+            "{} has changed since you began. Take the stored values, or run the command again:\n{}",
+            base.full_name(),
+            Vec::from_iter(conflicts.iter().map(both_values)).join("\n")
+        );
+        edited.value = merged;
+        base = stored;
+    }
+}
+
+fn both_values(conflict: &Conflict) -> String {
+    let text = |value: &Option<Value>| value.as_ref().map_or("none".to_owned(), Value::to_string);
+    format!(
+        "{}: yours is {}, and the stored one {}",
+        conflict.path,
+        text(&conflict.ours),
+        text(&conflict.theirs)
+    )
 }
 
 /// Replaces an object, with the right to update or to patch it.
