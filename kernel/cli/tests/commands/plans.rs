@@ -305,7 +305,7 @@ fn a_plan_tells_of_data_also_while_a_node_is_away() {
     assert_plan(
         &stage.run("scale sts/db --replicas=0 --plan"),
         2,
-        &["pv/disk DATA DELETED by its driver"],
+        &["pv/disk DATA DELETED by its driver", "its claim is default/data-db-0"],
     );
     stage.ok(r#"patch node n1 --subresource=status --type=merge -p {"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}"#);
     assert_plan(
@@ -318,4 +318,23 @@ fn a_plan_tells_of_data_also_while_a_node_is_away() {
         2,
         &["the deletion of 1 pod does not end"],
     );
+}
+
+#[test]
+fn a_claim_that_a_waiting_namespace_deletes_later_does_not_keep_its_data() {
+    let stage = server_with_a_node();
+    stage.ok("create namespace shop");
+    assert_plan(&stage.feed("apply -n shop -f -", DATABASE), 0, &[]);
+    stage.until("get pods -n shop -o jsonpath={.items[*].spec.nodeName}", |nodes| {
+        nodes == "n1"
+    });
+    stage.ok(r#"patch node n1 --subresource=status --type=merge -p {"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}"#);
+
+    let plan = stage.run("delete namespace shop --plan");
+    assert_plan(
+        &plan,
+        2,
+        &["DATA DELETED later, with namespace shop; its claim is shop/data-db-0"],
+    );
+    assert!(!plan.out.contains("keeps its data"), "{plan:?}");
 }

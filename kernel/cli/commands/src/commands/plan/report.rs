@@ -66,18 +66,23 @@ pub fn text(report: &PlanReport, namespace: &str, has_errors: bool) -> String {
     }
     let blind_spots = report.not_simulated.iter();
     lines.extend(blind_spots.map(|what| (Color::Dim, format!("not simulated: {what}"))));
-    if !report.incomplete.is_empty() {
-        let why = format!("incomplete: the plan has stopped, because {}", report.incomplete);
+    let is_incomplete = !report.incomplete.is_empty();
+    if is_incomplete {
+        let why = format!(
+            "incomplete: the plan has stopped, because {}; the change may do more, also to data",
+            report.incomplete
+        );
         lines.push((Color::Doubtful, why));
     }
 
     let harmed = objects.into_iter().filter(|(is_harmed, ..)| *is_harmed);
     let harmed: Vec<String> = harmed.map(|(_, name, _)| name).collect();
     let verdict = match (report.harmful, harmed.is_empty()) {
+        (true, false) if is_incomplete => format!("Harm to {}, and maybe to more.", some_of(&harmed)),
         (true, false) => format!("Harm to {}.", some_of(&harmed)),
         (true, true) => "Harm to objects that you may not read.".to_owned(),
         _ if has_errors => "The effects of the steps that failed are missing.".to_owned(),
-        _ if !report.incomplete.is_empty() => "No harm so far.".to_owned(),
+        _ if is_incomplete => "Whether there is harm is unknown.".to_owned(),
         _ => "No harm found.".to_owned(),
     };
     lines.push((Color::Plain, format!("{verdict} Nothing was changed.")));

@@ -58,6 +58,17 @@ impl Finding {
         Finding { pods, ..self }
     }
 
+    /// Returns what a plan that has stopped early may say. It has not seen the end, so only what cannot be reversed is certain.
+    pub fn unfinished(mut self) -> Option<Self> {
+        match self.kind {
+            "DataUnused" => return None,
+            "Deleted" | "DataDeleted" | "DataUnavailable" | "NoQuorum" | "Preempted" | "PluginFails" => {}
+            _ => self.what.insert_str(0, "so far: "),
+        }
+        self.substitute = self.substitute.and_then(|other| other.unfinished().map(Box::new));
+        Some(self)
+    }
+
     pub fn identity(&self) -> (&Key, &str, &str) {
         (&self.key, self.kind, &self.what)
     }
@@ -94,4 +105,21 @@ pub fn claim_of(volume: &Object) -> Option<Key> {
     let claim = PersistentVolumeSpec::new(&spec).claim_ref();
     let is_named = claim.has(ObjectReference::NAMESPACE) && claim.has(ObjectReference::NAME);
     is_named.then(|| Key::new(storage::CLAIMS, claim.namespace(), claim.name()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_that_has_stopped_early_promises_nothing() {
+        let key = Key::new(storage::CLAIMS, "shop", "data");
+        let text = |kind, what: &str| {
+            let finding = Finding::note(&key, kind, what).of_pods(Vec::new()).unfinished()?;
+            Some(finding.shown(&|key| key.resource != "pods")?.message)
+        };
+        assert_eq!(text("DataUnused", "keeps its data"), None);
+        assert_eq!(text("NotRestarting", "runs on").unwrap(), "so far: runs on");
+        assert_eq!(text("DataDeleted", "DATA DELETED").unwrap(), "DATA DELETED");
+    }
 }

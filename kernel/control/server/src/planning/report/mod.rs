@@ -28,13 +28,16 @@ impl Findings {
     pub fn of(run: &Simulation<'_>) -> Self {
         let state = run.state();
         let deleted = deletions::all(run, &state);
-        let (mut effects, workloads) = pods::effects(run, &state);
+        let (mut effects, workloads) = pods::effects(run, &deleted, &state);
         effects.extend(services::effects(&run.trace, &state));
         effects.extend(deletions::effects(run, &deleted, &state));
         effects.extend(volumes::effects(run, &deleted, &state));
         effects.extend(settings::effects(&run.trace, &state));
         effects.extend(servers::effect(run));
         effects.extend(failures(run, &state));
+        if run.incomplete.is_some() {
+            effects = effects.into_iter().filter_map(Finding::unfinished).collect();
+        }
         Findings {
             effects,
             blind_spots: blind_spots::all(run, &workloads, &state),

@@ -23,7 +23,11 @@ struct Pods {
     blocked: (Vec<String>, String),
 }
 
-pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMap<Key, rpc::WorkloadCounts>) {
+pub fn effects(
+    run: &Simulation<'_>,
+    deleted: &BTreeSet<Key>,
+    state: &Snapshot,
+) -> (Vec<Finding>, BTreeMap<Key, rpc::WorkloadCounts>) {
     let mut effects = Vec::new();
     let mut all_counts = BTreeMap::new();
     for (key, pods) in gather(run, state) {
@@ -53,7 +57,7 @@ pub fn effects(run: &Simulation<'_>, state: &Snapshot) -> (Vec<Finding>, BTreeMa
                 .turnover()
                 .into_iter()
                 .chain(workload.disruptions())
-                .chain(workload.abandoned_claims())
+                .chain(workload.abandoned_claims(deleted))
                 .chain(workload.obstacles()),
         );
         if effects.len() > known || workload.counts.ready_before != workload.counts.ready_after {
@@ -243,7 +247,7 @@ impl Workload<'_> {
     }
 
     /// Returns the claims that stay while the workload goes on without them. That is harm if its pods get new claims in their place.
-    fn abandoned_claims(&self) -> Vec<Finding> {
+    fn abandoned_claims(&self, deleted: &BTreeSet<Key>) -> Vec<Finding> {
         let claims = |pods: &[Pod]| -> BTreeSet<Key> {
             let running = pods.iter().filter(|(_, pod)| workloads::is_running(pod));
             running
@@ -255,10 +259,12 @@ impl Workload<'_> {
         let after = claims(&self.pods.after);
         let is_replaced = after.iter().any(|claim| self.run.trace.base.get(claim).is_none());
         let stays = |claim: &&Key| {
-            self.state.get(claim).is_some_and(|claim| {
-                claim.metadata.deletion_timestamp.is_none()
-                    && claim.metadata.owner_references.iter().all(|owner| owner.kind != "Pod")
-            })
+            // A namespace that waits for a pod deletes its claims later.
+            !deleted.contains(*claim)
+                && self.state.get(claim).is_some_and(|claim| {
+                    claim.metadata.deletion_timestamp.is_none()
+                        && claim.metadata.owner_references.iter().all(|owner| owner.kind != "Pod")
+                })
         };
         let finding = |claim: &Key| {
             let what = format!("keeps its data, but {} no longer uses it", named(self.key));

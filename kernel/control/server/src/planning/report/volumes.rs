@@ -23,32 +23,45 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
             let last = run.trace.changed.get(&key).unwrap_or(&before);
             let claim = claim_of(&before).filter(|claim| is_bound_to(&before, claim, real));
             let node = before.metadata.labels.get(storage::NODE_LABEL);
-            let (kind, what, mentions) =
-                if let Some(what) = erasure(&key, [&before, last], claim.as_ref(), deleted, state) {
-                    let root = deletions::root(&key, deleted, real);
-                    let root = root.or_else(|| deletions::root(claim.as_ref()?, deleted, real));
-                    let root = root.or_else(|| claim.clone().filter(|claim| deleted.contains(claim)));
-                    let cause = root.as_ref().map(|root| format!(", with {}", named(root)));
-                    ("DataDeleted", format!("{what}{}", cause.unwrap_or_default()), root)
-                } else if let Some(node) = node.filter(|node| is_lost(node) && !storage::is_remote(&before)) {
-                    ("DataUnavailable", format!("its data is only on the node {node}"), None)
-                } else {
-                    continue;
-                };
-
-            let mut finding = Finding::harm(&key, kind, what);
-            // The user of a namespace knows the volume by its claim.
-            let words = if kind == "DataDeleted" {
-                "DATA DELETED"
+            let erased = erasure(&key, [&before, last], claim.as_ref(), deleted, state);
+            let erased = erased.map(|what| what.to_owned() + &reprieve(&before, real).unwrap_or_default());
+            let (kind, what, mentions) = if let Some(what) = &erased {
+                let root = deletions::root(&key, deleted, real);
+                let root = root.or_else(|| deletions::root(claim.as_ref()?, deleted, real));
+                let root = root.or_else(|| claim.clone().filter(|claim| deleted.contains(claim)));
+                let cause = root.as_ref().map(|root| format!(", with {}", named(root)));
+                ("DataDeleted", format!("{what}{}", cause.unwrap_or_default()), root)
+            } else if let Some(node) = node.filter(|node| is_lost(node) && !storage::is_remote(&before)) {
+                ("DataUnavailable", format!("its data is only on the node {node}"), None)
             } else {
-                "its data is on a node that is gone"
+                continue;
             };
+
+            // A user knows the volume by its claim.
+            let of_claim = claim.as_ref().map(|claim| format!("; its claim is {}", claim.path()));
+            let mut finding = Finding::harm(&key, kind, what + &of_claim.unwrap_or_default());
+            let words = erased.as_deref().unwrap_or("its data is on a node that is gone");
             finding.substitute = claim.map(|claim| Box::new(Finding::harm(&claim, kind, words)));
             finding.mentions.extend(mentions);
             effects.push(finding);
         }
     }
     effects
+}
+
+/// Returns the words for the time in which the deletion of a volume can be undone.
+fn reprieve(volume: &Object, state: &Snapshot) -> Option<String> {
+    let spec = volume.field_value("spec");
+    let class = PersistentVolumeSpec::new(&spec).storage_class_name();
+    let class = state.get(&Key::new(storage::CLASSES, "", class));
+    let time = match storage::keep_time(volume, class.as_deref()).as_secs() {
+        0 => return None,
+        seconds if seconds.is_multiple_of(3600) => format!("{}h", seconds / 3600),
+        seconds if seconds.is_multiple_of(60) => format!("{}m", seconds / 60),
+        seconds => format!("{seconds}s"),
+    };
+    let is_kept = volume.kind == "PersistentVolume" && !storage::is_archived(volume);
+    is_kept.then(|| format!(" (kept for up to {time}, if its node has the space)"))
 }
 
 fn is_bound_to(volume: &Object, claim: &Key, state: &Snapshot) -> bool {
