@@ -80,6 +80,21 @@ fn dry_runs_ask_the_server_and_change_nothing() {
 }
 
 #[test]
+fn a_refused_drain_changes_nothing() {
+    let stage = TestServer::new();
+    node(&stage, "n1");
+    node(&stage, "n2");
+    create_running_pod(&stage, "a", "n2");
+    stage.ok("create clusterrole cordoner --verb=get,list,watch,patch --resource=nodes,pods");
+    stage.ok("create clusterrolebinding anna --clusterrole=cordoner --user=anna");
+    for (flags, cause) in [("", "use --force"), (" --force --as anna", "pods/eviction")] {
+        let refused = stage.refused(&format!("drain n1 n2{flags}"));
+        assert!(refused.contains(cause), "{refused}");
+        assert!(!stage.ok("get nodes").contains("SchedulingDisabled"));
+    }
+}
+
+#[test]
 fn drain_waits_for_the_disruption_budget() {
     let stage = TestServer::new();
     node(&stage, "n1");

@@ -1,4 +1,6 @@
 //! `drain`: cordons a node, evicts its pods as their disruption budgets allow, and waits until they are gone.
+mod selection;
+
 use super::{
     cordon,
     delete::until_gone,
@@ -6,14 +8,16 @@ use super::{
     write_args::DryRun,
 };
 use crate::{any_object::controller_of, time_limit::within};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
 use clap::Args;
+use futures::future::join_all;
 use sampan_api::{
-    Reason,
-    pod_model::is_finished,
+    Key, Reason, kinds,
     rpc::{self, write_request::Call},
-    views::{Pod, Volume},
+    views::Node,
 };
+use sampan_dashboard::DrainStep;
+use sampan_health::TimedOut;
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::age;
@@ -21,7 +25,8 @@ use sampan_session::{
     Session,
     failure::{self, AlreadyReported, ErrorTracker},
 };
-use std::{process::ExitCode, time::Duration};
+use selection::Sorted;
+use std::{cell::RefCell, collections::BTreeMap, process::ExitCode, time::Duration};
 
 const EXAMPLES: &str = "Examples:
   sampan drain n1
@@ -65,9 +70,8 @@ pub struct DrainArgs {
     dry_run: DryRun,
     #[command(flatten)]
     planning: PlanFlags,
-    /// True if nothing is printed about the pods.
     #[arg(skip)]
-    is_quiet: bool,
+    is_dashboard: bool,
 }
 
 /// Delay before a retry if the disruption budget does not allow the eviction.
@@ -76,16 +80,6 @@ pub const EVICTION_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The time after which a drain from the dashboard gives up.
 const DASHBOARD_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// The pods of a node, by what happens to them.
-#[derive(Default)]
-struct Sorted {
-    evict: Vec<Doc>,
-    ignored: Vec<String>,
-    daemons: Vec<String>,
-    unmanaged: Vec<String>,
-    with_data: Vec<String>,
-}
-
 pub async fn run(args: DrainArgs, session: &Session) -> Result<ExitCode> {
     let mut errors = ErrorTracker::default();
     let nodes = cordon::nodes(&args.nodes, args.selector.as_deref(), session, &mut errors).await?;
@@ -93,6 +87,13 @@ pub async fn run(args: DrainArgs, session: &Session) -> Result<ExitCode> {
         let change = args.change(&nodes, session).await?;
         return change.show(args.planning.output.as_ref(), session, errors).await;
     }
+
+    let mut refusals = ErrorTracker::default();
+    for node in &nodes {
+        refusals.note(args.check(node, session).await.with_context(|| unable(node)));
+    }
+    refusals.finish()?;
+
     for node in &nodes {
         errors.note(drain(&args, node, session).await.with_context(|| unable(node)));
     }
@@ -105,7 +106,7 @@ fn unable(node: &Doc) -> String {
 
 async fn drain(args: &DrainArgs, node: &Doc, session: &Session) -> Result<()> {
     cordon::set(node, true, args.dry_run, session).await?;
-    let sorted = args.pods(node, session).await?;
+    let sorted = args.pods_or_uncordon(node, session).await?;
     if !sorted.ignored.is_empty() {
         terminal::warn(&format!(
             "ignoring DaemonSet-managed Pods: {}",
@@ -118,7 +119,8 @@ async fn drain(args: &DrainArgs, node: &Doc, session: &Session) -> Result<()> {
             sorted.unmanaged.join(", ")
         ));
     }
-    args.evict_all(&sorted, session).await?;
+    let print = async |step: DrainStep<'_>| args.print(step);
+    args.evict_all(&sorted, &print, session).await?;
     println!("{} drained{}", node.full_name(), args.dry_run.suffix());
     Ok(())
 }
@@ -132,15 +134,46 @@ impl DrainArgs {
             force,
             grace_period: -1,
             timeout: DASHBOARD_TIMEOUT,
-            is_quiet: true,
+            is_dashboard: true,
             ..DrainArgs::default()
         }
     }
 
-    /// Drains a node, and prints nothing.
-    pub async fn drain_quietly(&self, node: &Doc, session: &Session) -> Result<()> {
+    /// Drains a node, and passes on its steps in place of printing them.
+    pub async fn drain_with(&self, node: &Doc, tell: &impl AsyncFn(DrainStep<'_>), session: &Session) -> Result<()> {
+        self.check(node, session).await?;
+        tell(DrainStep::Cordoning).await;
         session.merge(&node.key(), &cordon::patch(true), 0).await?;
-        self.evict_all(&self.pods(node, session).await?, session).await
+        let sorted = self.pods_or_uncordon(node, session).await?;
+        tell(DrainStep::Cordoned).await;
+        self.evict_all(&sorted, tell, session).await
+    }
+
+    /// Fails before anything is changed, if a pod needs a flag or the user may not evict it.
+    async fn check(&self, node: &Doc, session: &Session) -> Result<()> {
+        let sorted = self.pods(node, session).await?;
+        if self.dry_run == DryRun::Client {
+            return Ok(());
+        }
+        let trials = sorted.evict.iter().map(|pod| {
+            session.delete(rpc::DeleteRequest {
+                dry_run: true,
+                ..self.eviction(pod)
+            })
+        });
+        let mut errors = join_all(trials).await.into_iter().filter_map(Result::err);
+        errors.find(failure::is_forbidden).map_or(Ok(()), Err)
+    }
+
+    /// A pod that needs a flag can arrive between the check and the cordon. The node is then left as it was.
+    async fn pods_or_uncordon(&self, node: &Doc, session: &Session) -> Result<Sorted> {
+        let sorted = self.pods(node, session).await;
+        let was_cordoned = Node::new(&node.value).spec().unschedulable();
+        if sorted.is_err() && !was_cordoned && self.dry_run == DryRun::None {
+            let uncordoned = session.merge(&node.key(), &cordon::patch(false), 0).await;
+            uncordoned.context("the node stays cordoned")?;
+        }
+        sorted
     }
 
     /// Returns the steps of a drain. All nodes are cordoned first, so the plan shows where their pods end up.
@@ -170,169 +203,95 @@ impl DrainArgs {
         }
     }
 
-    async fn evict_all(&self, sorted: &Sorted, session: &Session) -> Result<()> {
-        let evictions = sorted.evict.iter().map(|pod| evict(pod, self, session));
-        let Ok(results) = within(self.timeout, futures::future::join_all(evictions)).await else {
-            bail!(
+    async fn evict_all(&self, sorted: &Sorted, tell: &impl AsyncFn(DrainStep<'_>), session: &Session) -> Result<()> {
+        let awaited = RefCell::new(BTreeMap::new());
+        let objects = || Vec::from_iter(awaited.borrow().values().cloned());
+        let tell = async |step: DrainStep<'_>| {
+            note_awaited(&step, &mut awaited.borrow_mut());
+            tell(step).await;
+        };
+
+        let printed = || if self.is_dashboard { Vec::new() } else { objects() };
+        let evictions = join_all(sorted.evict.iter().map(|pod| evict(pod, self, &tell, session)));
+        let explained = sampan_health::explain_changing(&printed, session, evictions);
+        let Ok(results) = within(self.timeout, explained).await else {
+            return Err(TimedOut::of(&objects(), session).await.error(format!(
                 "timed out waiting for pods to terminate after {:?}; the node stays cordoned",
                 self.timeout
-            );
+            )));
         };
         results.into_iter().collect()
     }
 
-    /// # Errors
-    /// If there are pods that need another flag to be deleted; names the pods and the flags.
-    fn sort(&self, pods: Vec<Doc>) -> Result<Sorted> {
-        let mut sorted = Sorted::default();
-        for pod in pods {
-            let view = Pod::new(&pod.value);
-            if view
-                .metadata()
-                .annotations()
-                .contains_key("kubernetes.io/config.mirror")
-            {
-                continue;
-            }
-
-            let path = pod.key().path();
-            let owner = controller_of(&pod.value);
-            if owner.is_some_and(|owner| owner.kind() == "DaemonSet") {
-                let list = if self.ignore_daemonsets {
-                    &mut sorted.ignored
-                } else {
-                    &mut sorted.daemons
+    fn print(&self, step: DrainStep<'_>) {
+        match step {
+            DrainStep::Selected(pod) => println!("evicting pod {}{}", pod.key().path(), self.dry_run.suffix()),
+            DrainStep::Blocked(pod, error) => {
+                let retry = match self.dry_run {
+                    DryRun::None => format!(" (will retry after {EVICTION_RETRY_DELAY:?})"),
+                    _ => String::new(),
                 };
-                list.push(path);
-                continue;
+                let what = format!("pods/\"{}\" -n \"{}\"", pod.name(), pod.namespace());
+                terminal::error_line(&format!("error when evicting {what}{retry}: {error:#}"));
             }
-
-            let finished = is_finished(view.status().phase());
-            if owner.is_none() && !finished {
-                sorted.unmanaged.push(path.clone());
-            }
-            let is_empty_dir = |volume: Volume<'_>| volume.json().get(Volume::EMPTY_DIR.name).is_some();
-            if !finished && !self.delete_emptydir_data && view.spec().volumes().iter().any(is_empty_dir) {
-                sorted.with_data.push(path);
-            }
-            sorted.evict.push(pod);
+            DrainStep::Gone(pod) => println!("{} evicted", pod.full_name()),
+            DrainStep::Cordoning | DrainStep::Cordoned | DrainStep::Evicting(_) | DrainStep::Terminating(_) => {}
         }
-
-        self.check_flags(&sorted)?;
-        Ok(sorted)
     }
+}
 
-    fn check_flags(&self, sorted: &Sorted) -> Result<()> {
-        let mut reasons = Vec::new();
-        if !sorted.daemons.is_empty() {
-            reasons.push(format!(
-                "cannot delete DaemonSet-managed Pods (use --ignore-daemonsets to ignore): {}",
-                sorted.daemons.join(", ")
-            ));
-        }
-        if !sorted.with_data.is_empty() {
-            reasons.push(format!(
-                "cannot delete Pods with local storage (use --delete-emptydir-data to override): {}",
-                sorted.with_data.join(", ")
-            ));
-        }
-        if !sorted.unmanaged.is_empty() && !self.force {
-            reasons.push(format!(
-                "cannot delete Pods that declare no controller (use --force to override): {}",
-                sorted.unmanaged.join(", ")
-            ));
-        }
+/// Keeps, by the uid of each pod that is not gone, the object on which its eviction depends.
+fn note_awaited(step: &DrainStep<'_>, awaited: &mut BTreeMap<String, Key>) {
+    let (pod, object) = match step {
+        DrainStep::Terminating(pod) => (pod, Some(pod.key())),
+        // A budget waits for the other pods of the workload.
+        DrainStep::Blocked(pod, _) => (pod, workload_of(pod)),
+        DrainStep::Gone(pod) => (pod, None),
+        _ => return,
+    };
+    awaited.remove(pod.uid());
+    awaited.extend(object.map(|object| (pod.uid().to_owned(), object)));
+}
 
-        ensure!(reasons.is_empty(), "{}", reasons.join("\n"));
-        Ok(())
-    }
+/// Returns the controller of a pod, if that is of a built-in kind.
+fn workload_of(pod: &Doc) -> Option<Key> {
+    let owner = controller_of(&pod.value)?;
+    let kind = kinds::of_manifest(owner.api_version(), owner.kind()).ok()?;
+    Some(Key::new(kind.resource, pod.namespace(), owner.name()))
 }
 
 /// Evicts a pod as soon as its disruption budgets allow it, and waits until it is gone. A dry run does not wait: it
 /// fails if a budget does not allow the eviction now.
-async fn evict(pod: &Doc, args: &DrainArgs, session: &Session) -> Result<()> {
-    if !args.is_quiet {
-        println!("evicting pod {}{}", pod.key().path(), args.dry_run.suffix());
-    }
+async fn evict(pod: &Doc, args: &DrainArgs, tell: &impl AsyncFn(DrainStep<'_>), session: &Session) -> Result<()> {
+    tell(DrainStep::Selected(pod)).await;
     if args.dry_run == DryRun::Client {
         return Ok(());
     }
 
     let is_dry_run = args.dry_run == DryRun::Server;
     loop {
+        tell(DrainStep::Evicting(pod)).await;
         match session.delete(args.eviction(pod)).await {
             Ok(_) if is_dry_run => {}
-            Ok(_) => until_gone(pod, session).await?,
+            Ok(_) => {
+                tell(DrainStep::Terminating(pod)).await;
+                until_gone(pod, session).await?;
+            }
             Err(error) if failure::is_not_found(&error) => {}
             Err(error) if failure::reason(&error) == Some(Reason::TooManyRequests) => {
-                let what = format!("error when evicting pods/\"{}\" -n \"{}\"", pod.name(), pod.namespace());
+                tell(DrainStep::Blocked(pod, &error)).await;
                 if is_dry_run {
-                    terminal::error_line(&format!("{what}: {error:#}"));
                     return Err(AlreadyReported.into());
                 }
-                terminal::error_line(&format!(
-                    "{what} (will retry after {EVICTION_RETRY_DELAY:?}): {error:#}"
-                ));
                 tokio::time::sleep(EVICTION_RETRY_DELAY).await;
                 continue;
             }
             Err(error) => return Err(error),
         }
 
-        if !is_dry_run && !args.is_quiet {
-            println!("{} evicted", pod.full_name());
+        if !is_dry_run {
+            tell(DrainStep::Gone(pod)).await;
         }
         return Ok(());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::Parser;
-    use serde_json::json;
-    use test_support::manifests::PodManifest;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: DrainArgs,
-    }
-
-    fn owned_pod(name: &str, owner: Option<&str>, spec: serde_json::Value) -> Doc {
-        let owners = owner
-            .map(|kind| json!([{"kind": kind, "name": "x", "controller": true}]))
-            .unwrap_or_default();
-        let pod = PodManifest::named(name).namespace("default").spec(spec);
-        Doc::new(pod.metadata(json!({"ownerReferences": owners})).json()).unwrap()
-    }
-
-    #[test]
-    fn pods_that_would_be_lost_need_a_flag() {
-        let pods = || {
-            vec![
-                owned_pod("kept", Some("ReplicaSet"), json!({})),
-                owned_pod("alone", None, json!({})),
-                owned_pod("data", Some("Job"), json!({"volumes": [{"name": "v", "emptyDir": {}}]})),
-                owned_pod("daemon", Some("DaemonSet"), json!({})),
-            ]
-        };
-        let sort = |line: &[&str]| Line::parse_from(["drain", "n1"].iter().chain(line)).args.sort(pods());
-        let Err(error) = sort(&[]) else {
-            panic!("everything would be lost")
-        };
-        for word in [
-            "--ignore-daemonsets",
-            "--delete-emptydir-data",
-            "--force",
-            "default/alone",
-        ] {
-            assert!(error.to_string().contains(word), "{error}");
-        }
-        let sorted = sort(&["--ignore-daemonsets", "--delete-emptydir-data", "--force"]).unwrap();
-        assert_eq!(
-            sorted.evict.iter().map(Doc::name).collect::<Vec<_>>(),
-            ["kept", "alone", "data"]
-        );
     }
 }
