@@ -43,6 +43,9 @@ export function takeToken() {
 /** @param {unknown} error */
 export const words = (error) => (error instanceof Error ? error.message : String(error));
 
+/** @param {unknown} error */
+export const isNotFound = (error) => error instanceof Error && error.cause === 404;
+
 /**
  * Resolves after a time, or never if the signal ends the wait.
  * @param {number} millis
@@ -100,6 +103,14 @@ export class Client {
   }
 
   /**
+   * Returns a client whose calls also end with this signal.
+   * @param {AbortSignal} signal
+   */
+  until(signal) {
+    return new Client(this.context, AbortSignal.any([this.signal, signal]));
+  }
+
+  /**
    * @param {string} call
    * @param {object} args
    * @param {AbortSignal | null} signal
@@ -110,7 +121,7 @@ export class Client {
     const response = await fetch("/api", { method: "POST", headers, body, signal }).catch(() => {
       throw new Error("`sampan dashboard` does not answer. Does it still run?");
     });
-    if (!response.ok) throw new Error((await response.json()).error);
+    if (!response.ok) throw new Error((await response.json()).error, { cause: response.status });
     return response;
   }
 

@@ -59,6 +59,14 @@ export const quiet = (text) => h("p", { class: "quiet" }, text);
 /** @param {string} text */
 export const failure = (text) => h("p", { class: "failure", role: "alert" }, text);
 
+const LINE_STYLES = new Map(Object.entries({ "+": "good", "-": "wrong", "@": "quiet" }));
+
+/** @param {string} diff In the unified format. */
+export function diffView(diff) {
+  const lines = diff.trimEnd().split("\n").map((line) => h("div", { class: LINE_STYLES.get(line[0]) ?? false }, line));
+  return h("pre", { class: "diff", tabindex: "0", "aria-label": "Changes" }, lines);
+}
+
 /**
  * Returns a text in which each of the words is marked, in any case.
  * @param {string} text

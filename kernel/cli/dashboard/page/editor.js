@@ -1,19 +1,12 @@
 // The dialog that edits an object's YAML. It shows the diff of the server's dry run before it writes.
 import { words } from "./api.js";
 import { announce } from "./dialog.js";
-import { failure, h, quiet, update } from "./dom.js";
-import { targetOf } from "./route.js";
+import { diffView, failure, h, plainTable, quiet, update } from "./dom.js";
 /** @import { Child } from "./dom.js" */
-/** @import { View } from "./route.js" */
-/** @typedef {{message: string} | {diff: string, warnings: string[]} | {diff: string, current: string}} Outcome */
-
-const LINE_STYLES = new Map(Object.entries({ "+": "good", "-": "wrong", "@": "quiet" }));
-
-/** @param {string} diff In the unified format. */
-function diffView(diff) {
-  const lines = diff.trimEnd().split("\n").map((line) => h("div", { class: LINE_STYLES.get(line[0]) ?? false }, line));
-  return h("pre", { class: "diff", tabindex: "0", "aria-label": "Changes" }, lines);
-}
+/** @import { Target, View } from "./route.js" */
+/** @typedef {{path: string, yours: string | null, theirs: string | null}} Conflict */
+/** @typedef {{conflicts: Conflict[], current: string, yours: string, theirs: string}} Conflicts With the text for each choice. */
+/** @typedef {{message: string} | {diff: string, warnings: string[]} | Conflicts} Outcome */
 
 export class Editor {
   #numbers = h("pre", { "aria-hidden": "true" });
@@ -28,15 +21,15 @@ export class Editor {
   /** @type {HTMLDialogElement} */
   #dialog;
   #view;
-  #uid;
+  #target;
 
   /**
    * @param {View} view
-   * @param {string} uid
+   * @param {Target} target
    */
-  constructor(view, uid) {
+  constructor(view, target) {
     this.#view = view;
-    this.#uid = uid;
+    this.#target = target;
     const title = `Edit ${view.route.name}`;
     const heading = h("h2", {}, title, h("span", { class: "quiet" }, ` in the context ${view.context.name}`));
     this.#dialog = h("dialog", { class: "editor", "aria-label": title }, heading, this.#fields);
@@ -57,7 +50,7 @@ export class Editor {
     document.body.append(this.#dialog);
     this.#dialog.showModal();
     try {
-      this.#load(await this.#view.client.read("editorText", targetOf(this.#view)));
+      this.#load(await this.#view.client.read("editorText", this.#target));
     } catch (error) {
       this.#show([failure(words(error))], {});
     }
@@ -82,8 +75,8 @@ export class Editor {
   }
 
   /** @param {string} base */
-  #load(base) {
-    this.#text.value = base;
+  #load(base, text = base) {
+    this.#text.value = text;
     this.#text.setSelectionRange(0, 0);
     this.#number();
     this.#edit(base);
@@ -96,7 +89,7 @@ export class Editor {
 
   /** @param {boolean} dryRun */
   async #send(dryRun) {
-    const edit = { target: targetOf(this.#view), uid: this.#uid, base: this.#base, text: this.#text.value, dryRun };
+    const edit = { target: this.#target, base: this.#base, text: this.#text.value, dryRun };
     // The text must stay the one whose diff is shown.
     this.#fields.disabled = true;
     /** @type {Promise<Outcome>} */
@@ -119,15 +112,25 @@ export class Editor {
     text.scrollTo(0, (text.scrollHeight * line) / lines.length - text.clientHeight / 2);
   }
 
+  /** @param {Conflicts} found */
+  #showConflicts({ conflicts, current, yours, theirs }) {
+    const long = (/** @type {string | null} */ text) => h("div", { class: "long" }, text ?? "none");
+    const rows = conflicts.map((conflict) => [long(conflict.path), long(conflict.yours), long(conflict.theirs)]);
+    const text = "Somebody has changed these fields since you began, so nothing was saved. Your changes of other fields are kept.";
+    const choose = (/** @type {string} */ merged) => () => {
+      this.#load(current, merged);
+      void this.#send(true);
+    };
+    this.#show([failure(text), plainTable(["FIELD", "YOURS", "THEIRS"], rows)], { "Take theirs": choose(theirs), "Keep mine": choose(yours) });
+  }
+
   /** @param {Outcome} outcome */
   #showOutcome(outcome) {
     if ("message" in outcome) {
       announce(outcome.message);
       this.#dialog.close();
-    } else if ("current" in outcome) {
-      const text = "The object has changed since you began, so your text was not saved. It would undo these changes unless you add them:";
-      const choices = { "Start again": () => this.#load(outcome.current), "Keep my text": () => this.#edit(outcome.current) };
-      this.#show([failure(text), diffView(outcome.diff)], choices);
+    } else if ("conflicts" in outcome) {
+      this.#showConflicts(outcome);
     } else if (outcome.diff) {
       const result = [quiet("The server would make these changes:"), diffView(outcome.diff), ...outcome.warnings.map(failure)];
       this.#show(result, { Back: () => this.#edit(), Apply: () => this.#send(false) });

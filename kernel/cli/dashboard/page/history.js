@@ -1,7 +1,10 @@
 // Shows the history of an object: who has changed it, when, and how.
 import { failure, h, plainTable, plural, quiet } from "./dom.js";
+import { undoButton } from "./undo.js";
+/** @import { Target, View } from "./route.js" */
 /** @typedef {{path: string, before: string | null, after: string | null}} FieldChange */
-/** @typedef {{time: string, action: string, by: string, changes: FieldChange[], omitted: number}} Change */
+/** @typedef {{revision: number, time: string, action: string, by: string, undoable: boolean, origin: {plugin?: string}}} Entry */
+/** @typedef {Target & Entry & {changes: FieldChange[], omitted: number}} Change */
 /**
  * @typedef {object} Journal
  * @property {Change[]} records The oldest first.
@@ -16,23 +19,36 @@ import { failure, h, plainTable, plural, quiet } from "./dom.js";
 const local = (time) => new Date(time).toLocaleString();
 
 /** @param {Change} change */
-function row({ time, action, by, changes, omitted }) {
+function row({ time, revision, action, by, changes, omitted }) {
   const line = (/** @type {FieldChange} */ { path, before, after }) => h("div", {}, h("b", {}, path), ` ${before ?? "none"} → ${after ?? "none"}`);
   const fields = h("div", { class: "long" }, changes.map(line), omitted > 0 && `and ${plural(omitted, "more field")}`);
-  return [local(time), action, by, changes.length > 0 && fields];
+  return [local(time), `${revision}`, action, by, changes.length > 0 && fields];
 }
 
-/** @param {Journal} journal */
-export function historyList({ records, hasMore, server, since, gaps, problem }) {
-  const rows = records.map(row).reverse();
+/**
+ * Says what the journal may lack.
+ * @param {Journal} journal
+ * @param {string} older The sentence about the records that were not read.
+ */
+export function journalNotes({ hasMore, server, since, gaps, problem }, older) {
   const notes = [
-    hasMore && "`sampan history` shows older changes.",
+    hasMore && older,
     `The journal of the server ${server} ${since ? `reaches back to ${local(since)}` : "is empty"}.`,
     ...gaps.map(({ from, to }) => `It may lack changes from ${local(from)} to ${local(to)}.`),
   ];
+  return h("div", {}, problem && failure(`The journal records nothing now: ${problem}.`), quiet(notes.filter(Boolean).join(" ")));
+}
+
+/**
+ * @param {View} view
+ * @param {Journal} journal
+ * @param {boolean} offersUndo
+ */
+export function historyList(view, journal, offersUndo) {
+  const undo = (/** @type {Change} */ record) => offersUndo && record.undoable && undoButton(view, record, record.revision);
+  const rows = journal.records.map((record) => [...row(record), undo(record)]).reverse();
   return [
-    problem && failure(`The journal records nothing now: ${problem}.`),
-    rows.length > 0 ? plainTable(["TIME", "ACTION", "BY", "CHANGES"], rows, "ACTION") : quiet("No change is recorded."),
-    quiet(notes.filter(Boolean).join(" ")),
+    rows.length > 0 ? plainTable(["TIME", "REVISION", "ACTION", "BY", "CHANGES", "ACTIONS"], rows, "ACTION") : quiet("No change is recorded."),
+    journalNotes(journal, "`sampan history` shows older changes."),
   ];
 }

@@ -2,6 +2,7 @@
 import { Client, RETRY_DELAY, sleep, takeToken, words } from "./api.js";
 import { diff } from "./comparison.js";
 import { allContexts, switcher } from "./contexts.js";
+import { deleted } from "./deleted.js";
 import { notice } from "./dialog.js";
 import { failure, h, quiet, update } from "./dom.js";
 import { SECTIONS, kinds, list, sectionOf } from "./lists.js";
@@ -13,7 +14,7 @@ import { search, searchField } from "./search.js";
 /** @import { Context } from "./api.js" */
 /** @import { Route, View } from "./route.js" */
 
-const VIEWS = new Map(Object.entries({ list, kinds, object, plugins, diff, search }));
+const VIEWS = new Map(Object.entries({ list, kinds, object, plugins, diff, search, deleted }));
 
 const side = h("header");
 const main = h("main", { tabindex: "-1" });
@@ -28,6 +29,7 @@ let current = new AbortController();
 function sectionName({ view, resource }) {
   if (["plugins", "diff"].includes(view) || resource === "plugins.sampan.dev") return "Plugins";
   if (view === "search") return "Search";
+  if (view === "deleted") return "Deleted";
   return view ? (sectionOf(resource)?.[0] ?? "All kinds") : "Overview";
 }
 
@@ -54,7 +56,7 @@ function navigation(view) {
   /** @type {Record<string, Partial<Route>>} */
   const entries = { Overview: {} };
   for (const [name, [resource]] of Object.entries(SECTIONS)) entries[name] = { view: "list", resource };
-  Object.assign(entries, { Plugins: { view: "plugins" }, "All kinds": { view: "kinds" } });
+  Object.assign(entries, { Plugins: { view: "plugins" }, "All kinds": { view: "kinds" }, Deleted: { view: "deleted" } });
   const section = sectionName(view.route);
   const links = tabs("Sections", Object.entries(entries).map(([name, to]) => [name, href(view, to), name === section]));
   return [...scopeField(view), searchField(view), links];
@@ -114,6 +116,8 @@ async function render() {
   current.abort();
   current = new AbortController();
   const { signal } = current;
+  // The buttons of the last view must not stay while the next one loads.
+  main.replaceChildren(h("p", { class: "quiet late" }, "Loading…"));
   try {
     const content = await open(new Client(contextName(), signal));
     if (!signal.aborted) main.replaceChildren(h("div", {}, content));

@@ -36,11 +36,21 @@ export function overview(view) {
   const [title, tiles, findings] = [h("div", {}, h("h1", {}, "Loading…")), h("div", { class: "tiles" }), h("div")];
   const [resources, warnings] = [capacity(view, ""), new Table(view, 10)];
   const namespace = view.route.scope;
+  const events = h("section", { hidden: true }, h("h2", {}, "Warnings"), warnings.element);
+  const showNoRights = () => {
+    const text = `You may not list pods or workloads in ${namespace || "all namespaces"}. Enter yours in the field for the namespace.`;
+    update(title, h("h1", {}, "Choose your namespace"), h("p", {}, text));
+    update(tiles);
+    update(findings);
+  };
   const show = (/** @type {Report} */ report) => {
+    const forbidden = report.forbidden ?? [];
+    events.hidden = forbidden.includes("events");
+    if (forbidden.includes("pods") && TILES.every(([resource]) => !report.counts[resource])) return showNoRights();
     const [style, text] = headline(report);
     const backups = (report.backups ?? []).map((line) => h("p", {}, line));
-    update(title, h("h1", { class: style || false }, text));
-    update(tiles, TILES.map((entry) => tile(view, report, entry)));
+    update(title, h("h1", { class: style || false }, text, namespace && h("span", { class: "quiet" }, ` in ${namespace}`)));
+    update(tiles, TILES.filter(([resource]) => !forbidden.includes(resource)).map((entry) => tile(view, report, entry)));
     resources.show(report);
     update(
       findings,
@@ -51,6 +61,6 @@ export function overview(view) {
     );
   };
   view.client.reports("problems", { namespace }, show, (error) => show(unreadable(error)));
-  view.client.watch([{ resource: "events", namespace, fields: "type=Warning" }], ([events]) => warnings.show(events));
-  return [h("div", { class: "summary" }, title, resources.element, tiles, findings), h("h2", {}, "Warnings"), warnings.element];
+  view.client.watch([{ resource: "events", namespace, fields: "type=Warning" }], ([found]) => warnings.show(found));
+  return [h("div", { class: "summary" }, title, resources.element, tiles, findings), events];
 }

@@ -14,6 +14,7 @@ import { link, resourceOf } from "./route.js";
  * @property {{problems: number, inProgress: number}} totals
  * @property {string[]} notChecked
  * @property {Record<string, {all: number, troubled: number, resources: Resources} | undefined>} counts By resource.
+ * @property {string[]} [forbidden] The resources that the user may not list.
  * @property {string[]} [backups] A line for each server that takes snapshots.
  * @property {string} [server]
  * @property {string} [namespace]

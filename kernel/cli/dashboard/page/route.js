@@ -13,6 +13,7 @@ import { h } from "./dom.js";
  * @property {string} tab
  * @property {string} query The words of a search.
  */
+/** @typedef {{resource: string, namespace: string, name: string, uid?: string}} Target With a UID, only that object is meant. */
 /** @typedef {{client: Client, context: Context, route: Route}} View All that a view knows: nothing about a context is global. */
 
 const fields = () => new URLSearchParams(location.hash.slice(1));
@@ -23,7 +24,7 @@ export const contextName = () => fields().get("context") ?? "";
 /** Returns the fields of the URL that name a list, since other contexts have that too. */
 export function currentSection() {
   const given = [...fields()].filter(([name]) => ["view", "resource"].includes(name));
-  return ["list", "kinds", "plugins"].includes(fields().get("view") ?? "") ? Object.fromEntries(given) : {};
+  return ["list", "kinds", "plugins", "deleted"].includes(fields().get("view") ?? "") ? Object.fromEntries(given) : {};
 }
 
 /**
@@ -47,6 +48,9 @@ export function currentRoute(context) {
 
 /** @param {View} view */
 export const targetOf = ({ route: { resource, namespace, name } }) => ({ resource, namespace, name });
+
+/** Shows the current view anew. */
+export const reload = () => void dispatchEvent(new HashChangeEvent("hashchange"));
 
 /**
  * Returns the link to a view in the same context and scope.
@@ -72,6 +76,13 @@ export const kindOf = (view, resource) => view.context.kinds.find((kind) => kind
  */
 export function link(view, resource, { namespace, name }, text = name) {
   return h("a", { href: href(view, { view: "object", resource, namespace, name }) }, text);
+}
+
+/** @param {View} view */
+export function objectTitle(view) {
+  const { resource, namespace, name } = view.route;
+  const where = `${kindOf(view, resource)?.kind ?? resource}${namespace && ` in ${namespace}`}`;
+  return h("h1", {}, name, h("span", { class: "quiet" }, ` ${where}`));
 }
 
 /**

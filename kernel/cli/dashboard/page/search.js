@@ -2,7 +2,7 @@
 import { words } from "./api.js";
 import { count, failure, h, marked, plainTable, plural, quiet, update } from "./dom.js";
 import { SECTIONS } from "./lists.js";
-import { href, kindOf } from "./route.js";
+import { href, kindOf, reload } from "./route.js";
 /** @import { Problem } from "./api.js" */
 /** @import { View } from "./route.js" */
 /** @typedef {{namespace: string, name: string, matched: string[], problem: Problem | null}} Hit */
@@ -19,7 +19,7 @@ export function searchField(view) {
     event.preventDefault();
     const query = input.value.trim();
     if (!query) return;
-    if (query === view.route.query) dispatchEvent(new HashChangeEvent("hashchange"));
+    if (query === view.route.query) reload();
     else location.hash = href(view, { view: "search", query });
   };
   return h("form", { role: "search", submit }, input, h("kbd", { "aria-hidden": "true" }, "s"));
@@ -73,7 +73,9 @@ export function search(view) {
     update(
       state,
       `Found ${count(sum("matches"))} of ${plural(sum("objects"), "object")} by kind, name, label, image or address. `,
-      "Events are left out. ",
+      "Events and ",
+      h("a", { href: href(view, { view: "deleted", query }) }, "deleted objects"),
+      " are left out. ",
       failed().length > 0 && h("span", { class: "waiting state" }, `${plural(failed().length, "kind")} could not be searched in full.`),
     );
   };

@@ -1,17 +1,18 @@
 //! Edits of an object's YAML: a dry run with its diff, and the write.
 //!
-//! An edit names the text that it began with in place of a revision, so that a new status is no conflict.
+//! An edit names the text that it began with in place of a revision, so that it can be merged with the changes of others.
 use crate::{
     Commands,
     objects::{self, Target},
 };
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use sampan_api::{Reason, rpc, views::ObjectMeta};
 use sampan_manifests::{
     doc::{AnyObject, Doc},
     manifest::{self, Manifest},
     yaml,
 };
+use sampan_patch::{Lists, concurrent};
 use sampan_session::{Session, WriteOptions, failure};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,7 +31,6 @@ const RETRIES: u32 = 5;
 #[serde(rename_all = "camelCase")]
 pub struct Edit {
     target: Target,
-    uid: String,
     /// The result of [`text`] that the user has changed.
     base: String,
     text: String,
@@ -54,14 +54,21 @@ pub fn text(doc: &Doc) -> Result<String> {
     Ok(yaml::to_text(&value)?)
 }
 
-/// Returns the `diff` and `warnings` of a dry run, or the `message` of a write. If the object has changed since the edit began,
-/// nothing is written, and the result has its `current` text and the `diff` to that.
-pub async fn run<C: Commands>(edit: &Edit, session: &Session) -> Result<Value> {
+fn parse(text: &str) -> Result<Manifest> {
     let mut manifests = Vec::new();
-    manifest::take("YAML", &edit.text, &mut manifests)?;
-    let [manifest] = manifests.as_slice() else {
-        bail!("the text must have one object, and has {}", manifests.len());
-    };
+    manifest::take("YAML", text, &mut manifests)?;
+    ensure!(
+        manifests.len() == 1,
+        "the text must have one object, and has {}",
+        manifests.len()
+    );
+    Ok(manifests.remove(0))
+}
+
+/// Returns the `diff` and `warnings` of a dry run, or the `message` of a write. If another has changed the same fields since the edit
+/// began, nothing is written. The result then has the `conflicts`, the `current` text, and the merged texts with `yours` or `theirs`.
+pub async fn run<C: Commands>(edit: &Edit, session: &Session) -> Result<Value> {
+    let manifest = &parse(&edit.text)?;
     let mut retries = 0..RETRIES;
     loop {
         match attempt::<C>(edit, manifest, session).await {
@@ -72,18 +79,29 @@ pub async fn run<C: Commands>(edit: &Edit, session: &Session) -> Result<Value> {
 }
 
 async fn attempt<C: Commands>(edit: &Edit, manifest: &Manifest, session: &Session) -> Result<Value> {
-    let stored = edit.target.get_shown(&edit.uid, session).await?;
-    let current = text(&stored)?;
-    if current != edit.base {
-        return Ok(json!({"diff": C::diff(&edit.base, &current), "current": current}));
-    }
-
+    let stored = edit.target.get(session).await?;
     let mut edited = manifest.doc()?;
     ensure!(
         edited.key() == stored.key(),
         "an edit cannot change the kind, the name or the namespace of {}",
         stored.full_name()
     );
+
+    let current = text(&stored)?;
+    if current != edit.base {
+        let lists = Lists::of(stored.kind);
+        let base = parse(&edit.base)?.doc()?.value;
+        let theirs = parse(&current)?.doc()?.value;
+        let (merged, conflicts) = concurrent::merge(lists, &base, &edited.value, &theirs);
+        if !conflicts.is_empty() {
+            let (with_theirs, _) = concurrent::merge(lists, &base, &theirs, &edited.value);
+            return Ok(
+                json!({"conflicts": Value::from_iter(conflicts.iter().map(describe)), "current": current,
+                "yours": yaml::to_text(&merged)?, "theirs": yaml::to_text(&with_theirs)?}),
+            );
+        }
+        edited.value = merged;
+    }
 
     edited.value[AnyObject::METADATA][ObjectMeta::RESOURCE_VERSION] = stored.metadata().resource_version().into();
     // A custom kind without the subresource would lose its status.
@@ -106,6 +124,11 @@ async fn attempt<C: Commands>(edit: &Edit, manifest: &Manifest, session: &Sessio
     let result = written.object.context("the server's dry run has returned no object")?;
     let [old, new] = [&stored, &result].map(|doc| yaml::to_text(&without_bookkeeping(doc)));
     Ok(json!({"diff": C::diff(&old?, &new?), "warnings": written.warnings}))
+}
+
+fn describe(conflict: &concurrent::Conflict) -> Value {
+    let [yours, theirs] = [&conflict.ours, &conflict.theirs].map(|value| value.as_ref().map(Value::to_string));
+    json!({"path": conflict.path, "yours": yours, "theirs": theirs})
 }
 
 #[cfg(test)]

@@ -13,8 +13,10 @@ const FILES: &[(&str, &str)] = files![
     "charts.js",
     "comparison.js",
     "contexts.js",
+    "deleted.js",
     "dialog.js",
     "dom.js",
+    "drain.js",
     "editor.js",
     "facts.js",
     "history.js",
@@ -33,6 +35,8 @@ const FILES: &[(&str, &str)] = files![
     "search.js",
     "style.css",
     "table.js",
+    "trial.js",
+    "undo.js",
 ];
 
 /// Returns the media type and the text of the file at a URL's path.

@@ -5,6 +5,7 @@
 mod calls;
 mod capacity;
 mod cluster;
+mod draining;
 mod editing;
 mod files;
 mod guard;
@@ -19,12 +20,14 @@ mod search;
 mod server;
 mod streams;
 mod summaries;
+mod trials;
+mod volumes;
 
 pub use plugins::runs_on_nodes;
 pub use server::PageServer;
 
 use anyhow::Result;
-use sampan_api::rpc;
+use sampan_api::rpc::{self, history_request::About};
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, WriteOptions, Written};
 use serde_json::Value;
@@ -41,6 +44,21 @@ pub enum Maintenance {
     },
 }
 
+/// The progress of a drain.
+#[derive(Clone, Copy)]
+pub enum DrainStep<'a> {
+    /// The checks have passed, and nothing is changed yet.
+    Cordoning,
+    Cordoned,
+    Selected(&'a Doc),
+    /// A request is under way.
+    Evicting(&'a Doc),
+    /// A disruption budget has refused the request.
+    Blocked(&'a Doc, &'a anyhow::Error),
+    Terminating(&'a Doc),
+    Gone(&'a Doc),
+}
+
 /// The parts of the command line's commands that the page shares.
 pub trait Commands: 'static {
     /// Returns the text of `describe`, without events.
@@ -49,8 +67,12 @@ pub trait Commands: 'static {
     /// Returns the merge patch of `rollout restart`.
     fn restart(doc: &Doc) -> Result<Value>;
 
-    /// Returns the revision that `rollout undo` goes back to, and its merge patch unless the workload has that template already.
-    fn undo(doc: &Doc, session: &Session) -> impl Future<Output = Result<(i64, Option<Value>)>>;
+    /// Returns the merge patch of `rollout promote`.
+    fn promote(doc: &Doc) -> Result<Value>;
+
+    /// Returns the revision that `rollout undo --to-revision` goes back to, and its merge patch unless the workload has that
+    /// template already. 0 stands for the previous revision.
+    fn roll_back(doc: &Doc, revision: i64, session: &Session) -> impl Future<Output = Result<(i64, Option<Value>)>>;
 
     /// Writes an object as `edit` does.
     fn replace(
@@ -63,11 +85,22 @@ pub trait Commands: 'static {
     /// Returns what `--plan -o json` prints for this change of a node, or else for the deletion of the object.
     fn plan(doc: &Doc, maintenance: Option<Maintenance>, session: &Session) -> impl Future<Output = Result<Value>>;
 
-    /// Changes a node, and returns the word for the result.
-    fn maintain(node: &Doc, maintenance: Maintenance, session: &Session) -> impl Future<Output = Result<&'static str>>;
+    /// Cordons or uncordons a node, and returns the word for the result.
+    fn cordon(node: &Doc, cordoned: bool, session: &Session) -> impl Future<Output = Result<&'static str>>;
+
+    /// Drains a node, with `force` as in [`Maintenance::Drain`].
+    fn drain(
+        node: &Doc,
+        force: bool,
+        tell: &impl AsyncFn(DrainStep<'_>),
+        session: &Session,
+    ) -> impl Future<Output = Result<()>>;
 
     /// Returns what `history -o json` prints.
-    fn history(doc: &Doc, session: &Session) -> impl Future<Output = Result<Value>>;
+    fn history(about: About, limit: u32, session: &Session) -> impl Future<Output = Result<Value>>;
+
+    /// Returns what `undo -o json` prints.
+    fn undo(request: rpc::UndoRequest, session: &Session) -> impl Future<Output = Result<Value>>;
 
     /// Returns the changes from one text to another, as `diff` prints them.
     fn diff(old: &str, new: &str) -> String;

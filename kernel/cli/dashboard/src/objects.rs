@@ -9,8 +9,9 @@ use sampan_api::{
     },
 };
 use sampan_manifests::{custom_kinds, doc::Doc, yaml};
+use sampan_patch::Patch;
 use sampan_printers::columns;
-use sampan_session::{Session, Written};
+use sampan_session::{Session, Written, targets};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -20,24 +21,35 @@ pub struct Target {
     resource: String,
     namespace: String,
     name: String,
+    /// Of the object that the page has shown. Without it, any object of the name will do.
+    uid: Option<String>,
 }
 
 impl Target {
+    /// Returns the key in the journal, which also knows kinds whose definition is gone.
+    pub fn identity(&self) -> Key {
+        match custom_kinds::of_name(&self.resource) {
+            Ok(kind) => targets::stub(kind, &self.namespace, &self.name).identity(),
+            Err(_) => Key::new(&self.resource, &self.namespace, &self.name),
+        }
+    }
+
     pub async fn get(&self, session: &Session) -> Result<Doc> {
         let kind = custom_kinds::of_name(&self.resource)?;
         let namespace = if kind.namespaced { self.namespace.as_str() } else { "" };
-        session.get(&Key::new(kind.resource, namespace, &self.name)).await
-    }
-
-    /// As [`Self::get`], but fails unless the object is the one that the page has shown.
-    pub async fn get_shown(&self, uid: &str, session: &Session) -> Result<Doc> {
-        let doc = self.get(session).await?;
+        let doc = session.get(&Key::new(kind.resource, namespace, &self.name)).await?;
         ensure!(
-            doc.uid() == uid,
+            self.uid.as_ref().is_none_or(|uid| uid == doc.uid()),
             "{} has been replaced by another object of that name, which was left as it is",
             doc.full_name()
         );
         Ok(doc)
+    }
+
+    pub async fn get_node(&self, session: &Session) -> Result<Doc> {
+        let node = self.get(session).await?;
+        ensure!(node.built_in_kind() == "Node", "{} is not a node", node.full_name());
+        Ok(node)
     }
 }
 
@@ -54,7 +66,7 @@ pub async fn may(attributes: Value, session: &Session) -> Result<bool> {
 }
 
 /// Returns what the page of an object shows and offers.
-pub async fn details(doc: Doc, session: &Session) -> Result<Value> {
+pub async fn details(doc: Doc, trial: Option<Value>, session: &Session) -> Result<Value> {
     let doc = doc.without_managed_fields();
     let text = yaml::to_text(&doc.value)?;
     let actions = actions(&doc, session).await?;
@@ -75,7 +87,7 @@ pub async fn details(doc: Doc, session: &Session) -> Result<Value> {
     let node = Pod::new(&doc.value).spec().node_name();
     Ok(
         json!({"uid": doc.uid(), "yaml": text, "actions": actions, "pods": pods, "containers": containers, "owner": doc.controller(),
-        "replicas": replicas, "node": node}),
+        "replicas": replicas, "node": node, "trial": trial}),
     )
 }
 
@@ -89,7 +101,8 @@ async fn actions(doc: &Doc, session: &Session) -> Result<Vec<&'static str>> {
     let (may_patch, may_update, may_delete) = tokio::try_join!(ask("patch"), ask("update"), ask("delete"))?;
 
     let mut actions = match doc.built_in_kind() {
-        "Deployment" | "StatefulSet" if may_patch => vec!["scale", "restart", "undo"],
+        "Deployment" if may_patch => vec!["scale", "restart", "undo", "promote"],
+        "StatefulSet" if may_patch => vec!["scale", "restart", "undo"],
         "DaemonSet" if may_patch => vec!["restart", "undo"],
         "ReplicaSet" | "ReplicationController" if may_patch => vec!["scale"],
         "Node" if may_patch && Node::new(&doc.value).spec().unschedulable() => vec!["uncordon", "drain"],
@@ -162,8 +175,17 @@ pub async fn delete(doc: &Doc, session: &Session) -> Result<Value> {
     Ok(message(doc, done, written))
 }
 
-pub async fn undo<C: Commands>(doc: &Doc, session: &Session) -> Result<Value> {
-    match C::undo(doc, session).await? {
+/// Returns the `revision` that a rollback goes back to, and the `diff` that it makes.
+pub async fn previous_revision<C: Commands>(doc: &Doc, session: &Session) -> Result<Value> {
+    let (revision, patch) = C::roll_back(doc, 0, session).await?;
+    let patch = Patch::Merge(patch.unwrap_or_else(|| json!({})));
+    let after = patch.apply(doc.kind, doc.value.clone())?;
+    let template = |value: &Value| yaml::to_text(Deployment::new(value).spec().template().json());
+    Ok(json!({"revision": revision, "diff": C::diff(&template(&doc.value)?, &template(&after)?)}))
+}
+
+pub async fn roll_back<C: Commands>(doc: &Doc, revision: i64, session: &Session) -> Result<Value> {
+    match C::roll_back(doc, revision, session).await? {
         (revision, Some(patch)) => change(doc, &patch, &format!("rolled back to revision {revision}"), session).await,
         (revision, None) => Ok(format!("{} has the template of revision {revision} already", doc.full_name()).into()),
     }

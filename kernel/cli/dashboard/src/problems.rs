@@ -23,6 +23,7 @@ fn for_page(mut report: Report, scope: &Scope, session: &Session) -> Value {
     let mut line = json!(report);
     line["totals"] = totals;
     line["counts"] = json!(report.counts);
+    line["forbidden"] = json!(report.forbidden);
     line["backups"] = json!(report.backups);
     line["server"] = json!(session.server);
     line["namespace"] = json!(scope.namespace);

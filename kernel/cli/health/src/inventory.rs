@@ -5,7 +5,7 @@ use super::{
 };
 use sampan_api::{definition, ingress_references::INGRESSES, kinds, plugin, rpc};
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub const SLICES: &str = "endpointslices.discovery.k8s.io";
 pub const CLASSES: &str = "storageclasses.storage.k8s.io";
@@ -64,6 +64,11 @@ impl Scope {
         self.only.as_ref().is_none_or(is_wanted) && ![WARNINGS, RESOLUTIONS].contains(&name)
     }
 
+    /// Returns whether a check is incomplete without a kind that the user may not list. That of a namespace needs only its objects.
+    pub(crate) fn needs(&self, is_namespaced: bool) -> bool {
+        is_namespaced || self.namespace.is_empty()
+    }
+
     pub(crate) fn shows(&self, object: &Reference) -> bool {
         let is_wanted = |only: &Focus| only.name == object.name && only.is_of_kind(&object.kind);
         self.only.as_ref().is_none_or(is_wanted)
@@ -120,6 +125,9 @@ pub enum State {
     #[default]
     Loading,
     Read,
+    /// Only some objects were asked for.
+    Partial,
+    Forbidden,
     Failed(String),
 }
 
@@ -164,6 +172,8 @@ pub struct Inventory {
     pub silent_nodes: Vec<String>,
     /// The reason why the lists may be outdated.
     pub outage: Option<String>,
+    /// The UIDs of the objects that a command waits for.
+    pub awaited: BTreeSet<String>,
 }
 
 impl Inventory {

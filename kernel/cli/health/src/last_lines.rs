@@ -4,7 +4,7 @@ use anyhow::Result;
 use futures::future::join_all;
 use sampan_api::rpc;
 use sampan_session::Session;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Limits of the logs that one check reads, and of the time for them.
 const MAX_LOGS: usize = 20;
@@ -13,18 +13,53 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Limit of the bytes that are read of one log.
 const MAX_BYTES: usize = 64 << 10;
 
-/// A log that cannot be read in time leaves its problem as it is.
-pub async fn add(report: &mut Report, session: &Session) {
-    let problems = report.problems.iter_mut().flat_map(|finding| finding.problems_mut());
-    let crashes = problems.filter_map(|problem| Some((problem.log.take()?, problem)));
-    join_all(crashes.take(MAX_LOGS).map(async |(request, problem)| {
-        if let Ok(Ok(text)) = tokio::time::timeout(TIMEOUT, read(*request, session)).await {
-            problem
-                .message
-                .extend(last_line(&text).map(|line| format!("; its log ends with: {line}")));
+/// Delay before a log that gave no line is read again.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// The lines of the containers in the latest report, so that a watch reads the log of each crash once.
+#[derive(Default)]
+pub struct LastLines(Vec<Read>);
+
+#[derive(Clone)]
+struct Read {
+    request: rpc::LogsRequest,
+    line: Option<String>,
+    at: Instant,
+}
+
+impl LastLines {
+    /// A log that cannot be read in time leaves its problem as it is.
+    pub async fn add(&mut self, report: &mut Report, session: &Session) {
+        self.0
+            .retain(|known| known.line.is_some() || known.at.elapsed() < RETRY_DELAY);
+
+        let problems = report.problems.iter_mut().flat_map(|finding| finding.problems_mut());
+        let crashes = problems.filter_map(|problem| Some((problem.log.take()?, problem)));
+        let reads = join_all(crashes.take(MAX_LOGS).map(async |(request, problem)| {
+            let read = self.line_of(*request, session).await;
+            let ending = read.line.iter().map(|line| format!("; its log ends with: {line}"));
+            problem.message.extend(ending);
+            read
+        }));
+        self.0 = reads.await;
+    }
+
+    async fn line_of(&self, request: rpc::LogsRequest, session: &Session) -> Read {
+        if let Some(known) = self.0.iter().find(|known| known.request == request) {
+            return known.clone();
         }
-    }))
-    .await;
+        let text = tokio::time::timeout(TIMEOUT, read(request.clone(), session)).await;
+        Read {
+            request,
+            line: text.ok().and_then(|text| last_line(&text.ok()?)),
+            at: Instant::now(),
+        }
+    }
+}
+
+/// As [`LastLines::add`], for a single report.
+pub async fn add(report: &mut Report, session: &Session) {
+    LastLines::default().add(report, session).await;
 }
 
 async fn read(request: rpc::LogsRequest, session: &Session) -> Result<String> {

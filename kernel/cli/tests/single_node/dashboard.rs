@@ -1,4 +1,5 @@
-//! Uses `sampan dashboard` in Chromium, on a cluster with three Deployments that are stuck. `dashboard.mjs` has the steps.
+//! Uses `sampan dashboard` in Chromium, with the steps of the scripts in `dashboard/`.
+use crate::multi_node::steady_clients::page_of;
 use harness::{
     cluster::{Cluster, SLEEP},
     forwarding::forward,
@@ -10,12 +11,15 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_session::contexts::{Access, Contexts};
 use serde_json::{Value, json};
 use std::{
+    fs,
     io::{BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
     os::{fd::AsFd, unix::fs::symlink},
     path::Path,
     process::{Child, Stdio},
+    sync::mpsc::{self, RecvTimeoutError},
     thread,
+    time::Duration,
 };
 
 const MARKUP: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>";
@@ -80,12 +84,68 @@ impl Drop for Dashboard {
     }
 }
 
+fn has_browser() -> bool {
+    find("playwright-core").is_some() && have(&["busybox", "node", "chromium"]) && network::possible()
+}
+
+fn fixture(name: &str) -> String {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/single_node/dashboard");
+    fs::read_to_string(directory.join(name)).unwrap()
+}
+
+/// Runs a script with the URLs of these pages.
+fn use_in_chromium(script: &str, cluster: &Cluster, dashboards: &[&Dashboard]) {
+    let modules = find("playwright-core").unwrap().join("..");
+    symlink(modules, cluster.dir.path().join("node_modules")).unwrap();
+    cluster.file("page.mjs", &fixture("page.mjs"));
+
+    // Chromium fails its pending requests whenever an address of its machine changes, as it does when pods start and end.
+    let browser_host = Network::loopback();
+    let mut node = browser_host.command(0, Path::new("node"));
+    node.arg(cluster.file(script, &fixture(script)));
+    node.arg(find("chromium").unwrap());
+    for dashboard in dashboards {
+        dashboard.expose(&browser_host);
+        node.arg(&dashboard.url);
+    }
+
+    // Chromium writes to these directories even with a temporary profile.
+    node.envs(["HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"].map(|name| (name, cluster.dir.path())));
+    let done = node.output().unwrap();
+    let errors = String::from_utf8_lossy(&done.stderr);
+    assert_eq!(String::from_utf8_lossy(&done.stdout), "done\n", "{errors}");
+}
+
+#[test]
+fn the_page_shows_a_stopped_release_and_takes_back_mistakes() {
+    if !has_browser() {
+        return;
+    }
+    let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    cluster.load_busybox("busybox:1");
+    let applied = cluster.feed("apply -f -", &fixture("mistakes.yaml"));
+    assert_eq!(applied.code, 0, "{applied:?}");
+    cluster.ok("rollout status deploy/cart --timeout=60s");
+    let admin = Dashboard::start(&cluster, &[]);
+    let tenant = Dashboard::start(&cluster, &["--as", "anna"]);
+
+    let (stop, stopped) = mpsc::channel::<()>();
+    let client = thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_millis(50)) == Err(RecvTimeoutError::Timeout) {
+            let _ = page_of("cart", ([127, 0, 0, 1], 80).into(), Duration::from_secs(2));
+        }
+    });
+    use_in_chromium("mistakes.mjs", &cluster, &[&admin, &tenant]);
+    drop(stop);
+    client.join().unwrap();
+
+    drop((admin, tenant));
+    cluster.finish();
+}
+
 #[test]
 fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
-    let Some(playwright) = find("playwright-core") else {
-        return;
-    };
-    if !have(&["busybox", "node", "chromium"]) || !network::possible() {
+    if !has_browser() {
         return;
     }
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
@@ -112,21 +172,7 @@ fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
     refuses_strangers_and_changes_by_readers(&reader);
 
     let both = with_a_context_that_is_away(&cluster);
-    symlink(playwright.join(".."), cluster.dir.path().join("node_modules")).unwrap();
-    // Chromium fails its pending requests whenever an address of its machine changes, as it does when pods start and end.
-    let browser_host = Network::loopback();
-    for dashboard in [&admin, &reader, &both, &patcher] {
-        dashboard.expose(&browser_host);
-    }
-    let mut node = browser_host.command(0, Path::new("node"));
-    node.arg(cluster.file("dashboard.mjs", include_str!("dashboard.mjs")));
-    node.arg(find("chromium").unwrap()).args([&admin.url, &reader.url]);
-    node.args([&both.url, &patcher.url]);
-    // Chromium writes to these directories even with a temporary profile.
-    node.envs(["HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"].map(|name| (name, cluster.dir.path())));
-    let done = node.output().unwrap();
-    let errors = String::from_utf8_lossy(&done.stderr);
-    assert_eq!(String::from_utf8_lossy(&done.stdout), "done\n", "{errors}");
+    use_in_chromium("operating.mjs", &cluster, &[&admin, &reader, &both, &patcher]);
     let web = &cluster.list("deploy/web")[0];
     assert_eq!(web["spec"]["replicas"], 2);
     let annotations = &web["spec"]["template"]["metadata"]["annotations"];

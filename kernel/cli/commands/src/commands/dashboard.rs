@@ -1,9 +1,11 @@
 //! `dashboard`: serves a web page about the clusters of the contexts on loopback.
-use super::{cordon, delete, describe, diff::unified, drain::DrainArgs, edit, history, plan::Change, plugin, rollout};
+use super::{
+    cordon, delete, describe, diff::unified, drain::DrainArgs, edit, history, plan::Change, plugin, rollout, undo,
+};
 use anyhow::{Context, Result};
 use clap::Args;
 use sampan_api::rpc::{self, history_request::About, write_request::Call};
-use sampan_dashboard::{Commands, Maintenance, PageServer};
+use sampan_dashboard::{Commands, DrainStep, Maintenance, PageServer};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::Moment;
@@ -73,8 +75,12 @@ impl Commands for CommandLine {
         rollout::restart_patch(doc)
     }
 
-    async fn undo(doc: &Doc, session: &Session) -> Result<(i64, Option<Value>)> {
-        rollout::undo_patch(doc, 0, session).await
+    fn promote(doc: &Doc) -> Result<Value> {
+        rollout::promote_patch(doc)
+    }
+
+    async fn roll_back(doc: &Doc, revision: i64, session: &Session) -> Result<(i64, Option<Value>)> {
+        rollout::undo_patch(doc, revision, session).await
     }
 
     async fn replace(original: &Doc, edited: &Doc, options: WriteOptions, session: &Session) -> Result<Written> {
@@ -98,21 +104,21 @@ impl Commands for CommandLine {
         change.value(session).await
     }
 
-    async fn maintain(node: &Doc, maintenance: Maintenance, session: &Session) -> Result<&'static str> {
-        if let Maintenance::Drain { force } = maintenance {
-            DrainArgs::of_dashboard(force).drain_quietly(node, session).await?;
-            return Ok("drained");
-        }
-        let cordoned = maintenance == Maintenance::Cordon;
+    async fn cordon(node: &Doc, cordoned: bool, session: &Session) -> Result<&'static str> {
         session.merge(&node.key(), &cordon::patch(cordoned), 0).await?;
         Ok(cordon::word(cordoned))
     }
 
-    async fn history(doc: &Doc, session: &Session) -> Result<Value> {
-        let about = About::Key((&doc.identity()).into());
-        Ok(history::value(
-            &history::read(about, history::DEFAULT_LIMIT, session).await?,
-        ))
+    async fn drain(node: &Doc, force: bool, tell: &impl AsyncFn(DrainStep<'_>), session: &Session) -> Result<()> {
+        DrainArgs::of_dashboard(force).drain_with(node, tell, session).await
+    }
+
+    async fn history(about: About, limit: u32, session: &Session) -> Result<Value> {
+        Ok(history::value(&history::read(about, limit, session).await?))
+    }
+
+    async fn undo(request: rpc::UndoRequest, session: &Session) -> Result<Value> {
+        Ok(undo::value(&undo::request(request, session).await?))
     }
 
     fn diff(old: &str, new: &str) -> String {

@@ -1,85 +1,17 @@
-// Uses the page of `sampan dashboard` in Chromium, as `dashboard.rs` has set the cluster up. The arguments are the browser's path,
-// and the URLs of four pages: an administrator's, that of a user who may only read the namespace `default`, one for two contexts,
-// and that of a user who may only read and patch Deployments and pods.
+// Finds problems and operates a cluster in the page. The URLs are those of four pages: an administrator's, that of a user who may
+// only read the namespace `default`, one for two contexts, and that of a user who may only read and patch Deployments and pods.
 import assert from "node:assert/strict";
-import { chromium } from "playwright-core";
+import { announces, change, dialog, log, main, open, page, post, press, refuses, review, run, screenshots, shows, urls } from "./page.mjs";
 
-const [executablePath, url, readerUrl, bothUrl, patcherUrl] = process.argv.slice(2);
+const [url, readerUrl, bothUrl, patcherUrl] = urls;
 const MARKUP = "<script>alert(1)</script><img src=x onerror=alert(2)>";
 const WEB = { resource: "deployments.apps", namespace: "default", name: "web" };
-const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
-const browser = await chromium.launch({ executablePath, args });
-const page = await browser.newPage({ viewport: { width: 1280, height: 760 } });
-page.setDefaultTimeout(60000);
-
-/** @type {string[]} */
-const faults = [];
-page.on("pageerror", (error) => faults.push(error.message));
-page.on("dialog", (dialog) => faults.push(`a script ran: ${dialog.message()}`));
-page.on("console", (message) => /Content Security Policy|Trusted/.test(message.text()) && faults.push(message.text()));
-
-const main = page.getByRole("main");
-const open = (/** @type {string} */ name) => page.getByRole("link", { name, exact: true }).first().click();
-const shows = (/** @type {string | RegExp} */ hasText) => main.filter({ hasText }).waitFor();
-const [dialog, log] = [page.getByRole("dialog"), page.getByLabel("Log", { exact: true })];
-const press = (/** @type {string} */ name, within = dialog) => within.getByRole("button", { name, exact: true }).click();
-const refuses = (/** @type {string | RegExp} */ hasText) => dialog.getByRole("alert").filter({ hasText }).waitFor();
-const announces = (/** @type {string | RegExp} */ hasText) => page.getByRole("status").filter({ hasText }).waitFor();
-
-/**
- * Makes a call beside the page, as another tab would.
- * @param {string} call
- * @param {object} args
- */
-async function post(call, args, pageUrl = url) {
-  const [origin, token] = pageUrl.split("/#token=");
-  const request = { method: "POST", headers: { authorization: `Bearer ${token}` }, body: JSON.stringify({ call, ...args }) };
-  return (await fetch(`${origin}/api`, request)).json();
-}
 
 /** @param {string} query */
 async function search(query) {
   await page.getByLabel("Search all objects").fill(query);
   await page.keyboard.press("Enter");
   await main.filter({ hasText: `“${query}”` }).filter({ hasText: /Found \d+ of/ }).waitFor();
-}
-
-/**
- * Replaces a text in the editor, and asks for the diff.
- * @param {string} from
- * @param {string} to
- */
-async function review(from, to) {
-  const text = dialog.getByRole("textbox");
-  await text.fill((await text.inputValue()).replace(from, to));
-  await press("Review changes");
-}
-
-/**
- * Saves the page in both colour schemes and at the width of a phone, if SAMPAN_SCREENSHOTS names a directory.
- * @param {string} name
- */
-async function screenshots(name) {
-  const directory = process.env.SAMPAN_SCREENSHOTS;
-  if (!directory) return;
-  for (const [form, width] of Object.entries({ phone: 390, desktop: 1280 })) {
-    await page.setViewportSize({ width, height: 760 });
-    for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
-      await page.emulateMedia({ colorScheme });
-      await page.screenshot({ path: `${directory}/${name}-${form}-${colorScheme}.png` });
-    }
-  }
-}
-
-/**
- * Presses a button, and confirms its dialog.
- * @param {string} name
- * @param {string} result
- */
-async function change(name, result) {
-  await press(name, main);
-  await dialog.getByRole("button").last().click();
-  await announces(result);
 }
 
 async function findsWhyDeploymentsAreStuck() {
@@ -159,10 +91,14 @@ async function changesAWorkload() {
   await change("Restart", "deployment.apps/web restarted");
   await open("YAML");
   await shows(/deployment.kubernetes.io\/revision: .2/);
-  await change("Undo", "rolled back to revision 1");
+  await press("Undo", main);
+  await dialog.filter({ hasText: /template of revision 1\..*- +kubectl.kubernetes.io\/restartedAt/ }).waitFor();
+  await screenshots("rollback");
+  await press("Undo");
+  await announces("rolled back to revision 1");
 }
 
-async function editsAfterADiffAndNoticesAnotherChange() {
+async function editsAfterADiffAndMergesOtherChanges() {
   await search("deployment shop:2");
   await open("shop");
   const target = { ...WEB, name: "shop" };
@@ -177,14 +113,20 @@ async function editsAfterADiffAndNoticesAnotherChange() {
   assert.equal((await post("object", target)).replicas, 1);
   await post("scale", { target, replicas: 0 });
   await press("Apply");
-  await dialog.filter({ hasText: /has changed since you began.*\+ +replicas: 0/ }).waitFor();
+  await dialog.filter({ hasText: /changed these fields since you began.*YOURSTHEIRSspec.replicas20/ }).waitFor();
+  await screenshots("conflict");
   assert.equal((await post("object", target)).replicas, 0);
-  await press("Keep my text");
+  await press("Keep mine");
+  await dialog.filter({ hasText: /- +replicas: 0\+ +replicas: 2/ }).waitFor();
+  await press("Back");
   await review("alert(2)", "alert(3)");
   await dialog.getByLabel("Changes").filter({ hasText: MARKUP }).waitFor();
+  await post("restart", target);
   await press("Apply");
   await announces("deployment.apps/shop edited");
-  assert.equal((await post("object", target)).replicas, 2);
+  const { replicas, yaml } = await post("object", target);
+  assert.equal(replicas, 2);
+  assert.match(yaml, /alert\(3\).*restartedAt/s);
 }
 
 async function deletesOnlyTheObjectThatWasShown() {
@@ -195,7 +137,8 @@ async function deletesOnlyTheObjectThatWasShown() {
   await open("default");
   await press("Delete", main);
   const target = { resource: "serviceaccounts", namespace: "trial", name: "default" };
-  await post("delete", { target, uid: (await post("object", target)).uid });
+  await dialog.filter({ hasText: "Not simulated" }).waitFor();
+  await post("delete", target);
   // A controller creates it again.
   for (let attempts = 0; attempts < 600 && !(await post("object", target)).uid; attempts++) await page.waitForTimeout(100);
   await press("Delete");
@@ -255,7 +198,8 @@ async function offersAReaderNoChange() {
   await page.goto(new URL(readerUrl).origin);
   await shows("The token is missing");
   await page.goto(readerUrl);
-  await shows(/The capacity is unknown.*Not checked.*Forbidden/s);
+  await shows(/problems? in default.*The capacity is unknown/s);
+  assert.doesNotMatch(await main.innerText(), /Not checked|Forbidden/);
   await search("web");
   await shows(/You may not list these kinds.*Secret/);
   assert.doesNotMatch(await main.innerText(), /web-key/);
@@ -264,9 +208,9 @@ async function offersAReaderNoChange() {
   await main.getByRole("link", { name: "YAML" }).waitFor();
   assert.equal(await main.getByRole("button", { name: /Scale|Restart|Undo|Edit|Delete/ }).count(), 0);
   const target = { ...WEB, name: "mail" };
-  const [{ uid }, base] = [await post("object", target), await post("editorText", target)];
-  const edit = { target, uid, base, text: base.replace("replicas: 1", "replicas: 0"), dryRun: false };
-  for (const [call, args] of Object.entries({ edit, delete: { target, uid }, simulate: { name: "binpack" }, used: { node: "" } })) {
+  const base = await post("editorText", target);
+  const edit = { target, base, text: base.replace("replicas: 1", "replicas: 0"), dryRun: false };
+  for (const [call, args] of Object.entries({ edit, delete: target, simulate: { name: "binpack" }, used: { node: "" } })) {
     assert.match((await post(call, args, readerUrl)).error, /Forbidden/, call);
   }
 }
@@ -297,7 +241,7 @@ async function showsAllContexts() {
   await main.getByRole("link", { name: "web", exact: true }).waitFor();
 }
 
-try {
+await run(async () => {
   await page.goto(url);
   await findsWhyDeploymentsAreStuck();
   assert.doesNotMatch(page.url(), /token/);
@@ -306,18 +250,11 @@ try {
   await followsAndSearchesTheLogsOfNewPodsToo();
   await changesAWorkload();
   await searchesAllKinds();
-  await editsAfterADiffAndNoticesAnotherChange();
+  await editsAfterADiffAndMergesOtherChanges();
   await deletesOnlyTheObjectThatWasShown();
   await swapsAPlugin();
   await plansADrainAndShowsTheHistoryOfACordon();
   await offersAReaderNoChange();
   await letsAPatcherEditButNotDeleteOrReadLogs();
   await showsAllContexts();
-  assert.deepEqual(faults, []);
-  console.log("done");
-} catch (error) {
-  console.error(faults, await page.locator("body").innerText());
-  throw error;
-} finally {
-  await browser.close();
-}
+});
