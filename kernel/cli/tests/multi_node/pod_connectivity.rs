@@ -302,6 +302,13 @@ fn pods_are_reached_from_outside_and_traced() {
             };
             assert_eq!(arrives.iter().filter(at).count(), 1, "{trace}");
         }
+        for pod in &pods.web {
+            let closed = group.run(0, &format!("net trace {client} pod/{}:81", text(pod, "/metadata/name")));
+            assert!(
+                closed.code == Some(1) && closed.out.contains("open ports: 8080"),
+                "{closed:?}"
+            );
+        }
         let nowhere = group.run(0, &format!("net trace {client} 10.42.99.1:80"));
         assert!(
             nowhere.code != Some(0) && nowhere.out.contains("no node has 10.42.99.1"),

@@ -1,9 +1,9 @@
 //! Traces the path of packets through the node's network.
-use crate::node::Node;
+use crate::{node::Node, runtime};
 use sampan_api::{ApiError, Key, rpc};
-use sampan_network::trace::{Packet, PacketLocation, TraceStep, Verdict};
+use sampan_network::trace::{Arrival, Packet, PacketLocation, TraceStep, Verdict};
 use sampan_node_plugins::network::Protocol;
-use std::net::IpAddr;
+use std::{net::IpAddr, path::PathBuf};
 
 /// Returns the path of a packet from this node on.
 ///
@@ -43,9 +43,32 @@ pub async fn trace(node: &Node, request: &rpc::TraceRequest) -> Result<rpc::Trac
     };
 
     steps.extend(network.trace(packet, at).await);
+    let steps = check_sockets(node, steps).await?;
     Ok(rpc::TraceResponse {
         steps: steps.into_iter().map(|step| message(&node.config.name, step)).collect(),
     })
+}
+
+async fn check_sockets(node: &Node, steps: Vec<TraceStep>) -> Result<Vec<TraceStep>, ApiError> {
+    let tables = Vec::from_iter(steps.iter().map(|step| proc_net(node, step.arrival.as_ref()?)));
+    let check = |(mut step, proc_net): (TraceStep, Option<PathBuf>)| {
+        step.check_sockets(proc_net.as_deref());
+        step
+    };
+    let checked = sampan_tasks::spawn_blocking(move || Vec::from_iter(steps.into_iter().zip(tables).map(check))).await;
+    checked.map_err(|error| ApiError::internal(format!("the sockets cannot be read: {error}")))
+}
+
+/// Returns the tables of the network namespace in which a packet arrives.
+fn proc_net(node: &Node, arrival: &Arrival) -> Option<PathBuf> {
+    let Some(uid) = &arrival.pod else {
+        return Some(PathBuf::from("/proc/thread-self/net"));
+    };
+    let dir = match node.keepers.of(uid) {
+        Some(keeper) => node.config.keepers_dir().join(&keeper.id),
+        None => node.shim_dir(uid),
+    };
+    Some(format!("/proc/{}/net", runtime::alive(&dir)?.pid).into())
 }
 
 /// Returns the source address of the packet, and where it starts.

@@ -1,8 +1,11 @@
 //! Determines the path of a packet on this node: the rules, Services, routes and peers that it would meet, in the order
-//! of the datapath, and where it would stop. This is computed from the wanted state.
+//! of the datapath, and where it would stop. This is computed from the wanted state; `sockets` then checks the last step.
 mod firewall;
 mod overlay;
 mod policies;
+mod sockets;
+
+pub use sockets::Arrival;
 
 use crate::{firewall::Firewall, local_pod::LocalPod};
 use overlay::toward;
@@ -59,12 +62,24 @@ pub struct TraceStep {
     pub way: Option<u32>,
     /// The next node, and the packet when it arrives there.
     pub next: Option<(String, Packet)>,
+    /// Where the packet arrives, for [`TraceStep::check_sockets`].
+    pub arrival: Option<Arrival>,
 }
 
 impl TraceStep {
     /// Creates a step after which the packet continues on this node.
     pub fn on(what: &'static str, text: String) -> Self {
         step(what, text, Verdict::GoesOn, None)
+    }
+
+    /// Creates the last step of a packet for a pod, or else for this node.
+    fn arrives(pod: Option<&LocalPod>, packet: Packet, text: String, way: Option<u32>) -> Self {
+        let what = if pod.is_some() { "pod" } else { "node" };
+        let pod = pod.map(|pod| pod.uid.clone());
+        TraceStep {
+            arrival: Some(Arrival { pod, packet }),
+            ..step(what, text, Verdict::Arrives, way)
+        }
     }
 }
 
@@ -99,12 +114,10 @@ impl TraceContext<'_> {
         }
 
         if packet.destination.is_loopback() {
-            let (what, whose) = match at {
-                PacketLocation::Host => ("node", "the loopback of this node"),
-                _ => ("pod", "the loopback of the pod"),
-            };
-            let text = format!("{} is {whose}", packet.destination);
-            steps.push(step(what, text, Verdict::Arrives, None));
+            let pod = self.pod_at(packet.source);
+            let whose = if pod.is_some() { "the pod" } else { "this node" };
+            let text = format!("{} is the loopback of {whose}", packet.destination);
+            steps.push(TraceStep::arrives(pod, packet, text, None));
             return steps;
         }
 
@@ -254,11 +267,8 @@ impl TraceContext<'_> {
     /// Follows a packet to a pod of this node, or to the node itself.
     fn arrive(&self, packet: Packet, way: Option<u32>, steps: &mut Vec<TraceStep>) {
         if self.is_here(packet.destination) {
-            let text = format!(
-                "{} is on this node: delivered to the process that listens there",
-                format_destination(packet)
-            );
-            let arrival = step("node", text, Verdict::Arrives, way);
+            let text = format!("{} is on this node", format_destination(packet));
+            let arrival = TraceStep::arrives(None, packet, text, way);
             return steps.push(self.firewall_of_input(packet, way).unwrap_or(arrival));
         }
         let Some(pod) = self.pod_at(packet.destination) else {
@@ -277,7 +287,7 @@ impl TraceContext<'_> {
             format_destination(packet),
             pod.interface
         );
-        steps.push(step("pod", text, Verdict::Arrives, way));
+        steps.push(TraceStep::arrives(Some(pod), packet, text, way));
     }
 
     fn pod_at(&self, address: IpAddr) -> Option<&LocalPod> {
@@ -295,6 +305,7 @@ fn step(what: &'static str, text: String, verdict: Verdict, way: Option<u32>) ->
         verdict,
         way,
         next: None,
+        arrival: None,
     }
 }
 

@@ -324,7 +324,7 @@ fn addresses_of_nodes_end_at_the_node_and_node_ports_lead_on() {
         trace(true, "10.42.0.1", "192.0.2.1", 30080, PacketLocation::Host),
         ports
     );
-    let own = |at: &str| format!("node: {at} is on this node: delivered to the process that listens there Arrives");
+    let own = |at: &str| format!("node: {at} is on this node Arrives");
     for (to, port) in [("192.0.2.1", 22), ("10.42.0.1", 53)] {
         let own = [own(&format!("{to}:{port}/tcp"))];
         assert_eq!(trace(true, "10.42.0.2", to, port, PacketLocation::Pod), own);
