@@ -2,8 +2,10 @@
 //!
 //! A Job and the CronJob's `lastScheduleTime` commit in one plan, and only later times are due. So neither a new leader nor a
 //! clock that is set back by up to three hours starts a time twice, even if its Job is gone.
+mod blocking;
 mod history;
 
+use blocking::BlockingJob;
 use cron_schedule::{Schedule, TimeZone};
 use sampan_sdk::{
     Value,
@@ -62,14 +64,16 @@ impl Controller for CronJob {
         jobs.retain(|job| job.controller() == Some(cron.uid()));
         let (finished, active): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| history::outcome(job).is_some());
         let mut status = history::status(&cron, &active, &finished, &mut plan).build();
+        let usual_ms = blocking::longest_success_ms(&finished);
         history::prune(&cron, finished, &mut plan);
 
         let changed_ms = observe_schedule(&cron, now_ms, &mut status);
         if !spec(&cron).suspend()
             && let Some(due_ms) = due(&cron, changed_ms, now_ms, &mut plan)?
         {
-            if let Some(skip) = skip(&cron, &active, due_ms, now_ms) {
-                status[CronJobStatus::LAST_SKIPPED] = skip.report(&cron, due_ms, &mut plan);
+            let blocking = BlockingJob::find(&cron, &active, usual_ms, due_ms, now_ms);
+            if let Some(skip) = skip(&cron, blocking.as_ref(), due_ms, now_ms) {
+                status[CronJobStatus::LAST_SKIPPED] = skip.report(&cron, blocking.as_ref(), due_ms, &mut plan);
             } else if plan.events.is_empty() {
                 start(&cron, &active, due_ms, snapshot, &mut status, &mut plan);
                 status[CronJobStatus::LAST_SCHEDULE_TIME] = json!(time::format(due_ms));
@@ -144,9 +148,14 @@ struct Skip {
 
 impl Skip {
     /// Emits an event, unless the status shows one for this time and reason. Returns `status.lastSkipped`.
-    fn report(self, cron: &Object, due_ms: u64, plan: &mut Plan) -> Value {
-        let skipped = json!({"time": time::format(due_ms), "reason": self.reason});
-        if *CronJobStatus::new(cron.status()).last_skipped() != skipped {
+    fn report(self, cron: &Object, blocking: Option<&BlockingJob<'_>>, due_ms: u64, plan: &mut Plan) -> Value {
+        let known = CronJobStatus::new(cron.status()).last_skipped();
+        let mut skipped = json!({"time": time::format(due_ms), "reason": self.reason});
+        if blocking.is_some() || !known["blockedBy"].is_null() {
+            skipped["blockedBy"] = json!(blocking.map(BlockingJob::status));
+        }
+
+        if known["time"] != skipped["time"] || known["reason"] != self.reason {
             let emit = if self.is_warning { Plan::warning } else { Plan::normal };
             emit(plan, cron, self.reason, self.message);
         }
@@ -155,7 +164,7 @@ impl Skip {
 }
 
 /// Returns why the deadline or the concurrency policy allows no Job now.
-fn skip(cron: &Object, active: &[Object], due_ms: u64, now_ms: u64) -> Option<Skip> {
+fn skip(cron: &Object, blocking: Option<&BlockingJob<'_>>, due_ms: u64, now_ms: u64) -> Option<Skip> {
     let deadline = spec(cron).starting_deadline_seconds();
     let deadline = deadline.and_then(|seconds| u64::try_from(seconds).ok());
     if deadline.is_some_and(|seconds| (now_ms - due_ms) / 1000 > seconds) {
@@ -166,11 +175,17 @@ fn skip(cron: &Object, active: &[Object], due_ms: u64, now_ms: u64) -> Option<Sk
         });
     }
 
-    let job = active.first().filter(|_| spec(cron).concurrency_policy() == "Forbid")?;
+    let BlockingJob { job, is_overdue, .. } = blocking?;
+    // An event with the same message would only be counted, and keep its type.
+    let state = if *is_overdue {
+        "seems to hang"
+    } else {
+        "is still running"
+    };
     Some(Skip {
-        is_warning: false,
+        is_warning: *is_overdue,
         reason: "JobAlreadyActive",
-        message: format!("Job {} is still running, and concurrencyPolicy is Forbid", job.name()),
+        message: format!("Job {} {state}, and concurrencyPolicy is Forbid", job.name()),
     })
 }
 

@@ -133,3 +133,42 @@ fn a_deleted_job_has_one_event() {
     cron["status"] = json!({"active": [{"name": "a-1", "uid": "gone"}]});
     assert_eq!(events_of(&cron, start, 1), ["01T00:00 MissingJob"]);
 }
+
+/// Returns, for each half hour from 01:00, the missed runs of an hourly CronJob whose Job of 00:30 never ends, and whether the Job
+/// is overdue. An earlier Job has taken some hours.
+fn behind_a_hung_job(spec: Value, earlier_hours: u64) -> Vec<(u64, bool)> {
+    let start = "2026-03-01T00:30:00Z";
+    let start_ms = time::parse(start).unwrap();
+    let owners = json!([{"kind": "CronJob", "name": "a", "uid": "a", "controller": true}]);
+    let job = |name: &str, created_ms: u64, status: Value| {
+        json!({"kind": "Job", "status": status, "metadata": {"name": name, "uid": name, "namespace": "default",
+            "ownerReferences": owners, "creationTimestamp": time::format(created_ms)}})
+    };
+    let complete = json!({"completionTime": start, "conditions": [{"type": "Complete", "status": "True"}]});
+    let earlier = job("earlier", start_ms - earlier_hours * 3_600_000, complete);
+    let mut cron = cron(start, spec);
+    cron["spec"]["successfulJobsHistoryLimit"] = json!(3);
+    let mut state = FakeSnapshot::from_json(&json!([cron, earlier, job("hung", start_ms, json!({}))]));
+
+    let key = Key::new(CRON_JOBS, "default", "a");
+    Vec::from_iter((1..=9).map(|halves| {
+        let plan = CronJob.reconcile(&key, &state, start_ms + halves * 1_800_000).unwrap();
+        state.apply(&plan);
+        let cron = state.get(&key).unwrap();
+        let job = &CronJobStatus::new(cron.status()).last_skipped()["blockedBy"];
+        assert_eq!(job["name"], "hung");
+        (job["missedRuns"].as_u64().unwrap(), job["isOverdue"] == true)
+    }))
+}
+
+#[test]
+fn a_job_is_overdue_after_three_runs_and_twice_the_usual_time() {
+    let forbid = json!({"schedule": "@hourly", "concurrencyPolicy": "Forbid"});
+    let mut with_deadline = forbid.clone();
+    with_deadline["startingDeadlineSeconds"] = json!(60);
+
+    for (spec, earlier_hours, first_overdue) in [(&forbid, 0, 4), (&with_deadline, 0, 4), (&forbid, 2, 8)] {
+        let expected = Vec::from_iter((0..9).map(|half| (half / 2 + 1, half >= first_overdue)));
+        assert_eq!(behind_a_hung_job(spec.clone(), earlier_hours), expected, "{spec}");
+    }
+}
