@@ -1,15 +1,18 @@
 //! The little that the rules need of an object, so that the objects of a large cluster need not be kept.
+mod network;
+
 use super::{Problem, capacity, status, volume_backups};
+use network::{conversion_webhook, endpoints, ingress, service, webhooks};
 use network_annotations::service::EXCLUDED_NODE;
 use sampan_api::{
     failures::Failure,
-    pod_model::well_known,
+    pod_model::{is_finished, well_known},
     quantity::Resources,
     service_account::NODE_ANNOTATION,
+    storage::PodClaim,
     views::{
-        Cluster, CronJob, CustomResourceDefinition, EndpointSlice, Event, Ingress, IngressServiceBackend, Node,
-        PersistentVolume, PersistentVolumeClaim, Plugin, Pod, ReplicaSet, Service, ServiceSpec, StorageClass,
-        ValidatingWebhookConfiguration,
+        Cluster, CronJob, CustomResourceDefinition, EndpointSlice, Event, Ingress, Node, PersistentVolume,
+        PersistentVolumeClaim, Plugin, Pod, ReplicaSet, Service, StorageClass, ValidatingWebhookConfiguration,
     },
 };
 use sampan_manifests::doc::{AnyObject, Doc, owned_texts};
@@ -41,6 +44,8 @@ pub struct Facts {
     pub detail: Detail,
     /// The allocatable resources of a node, or the requests of a pod on one.
     pub resources: Resources,
+    /// The names of the claims of a pod that has not ended.
+    pub claims: Vec<String>,
 }
 
 pub struct NodeFacts {
@@ -118,6 +123,7 @@ impl Facts {
         let mut facts = Facts::new(&doc.value, status::of(doc));
         facts.detail = detail(doc, facts.problem.is_some());
         facts.resources = capacity::of(doc);
+        facts.claims = claims(doc);
 
         // The Deployment reports for its ReplicaSets, of which the old ones have outdated templates.
         if doc.built_in_kind() == "ReplicaSet" && facts.owner.as_ref().is_some_and(|owner| owner.kind == "Deployment") {
@@ -149,6 +155,7 @@ impl Facts {
             problem,
             detail: Detail::None,
             resources: Resources::default(),
+            claims: Vec::new(),
         }
     }
 }
@@ -167,6 +174,15 @@ fn controller(object: AnyObject<'_>) -> Option<Reference> {
         name: name.to_owned(),
         api_version: owner.api_version().to_owned(),
     })
+}
+
+fn claims(doc: &Doc) -> Vec<String> {
+    let pod = Pod::new(&doc.value);
+    if doc.built_in_kind() != "Pod" || is_finished(pod.status().phase()) {
+        return Vec::new();
+    }
+    let all = PodClaim::among(pod.spec().volumes().json(), doc.namespace(), doc.name());
+    all.iter().map(|claim| claim.key.name.to_string()).collect()
 }
 
 fn owned(text: Option<&str>) -> String {
@@ -248,78 +264,6 @@ fn cron_job(cron: CronJob<'_>) -> Detail {
         is_suspended: cron.spec().suspend(),
         last_start: owned(cron.status().last_schedule_time()),
         last_success: owned(cron.status().last_successful_time()),
-    }
-}
-
-fn service(service: Service<'_>) -> Detail {
-    let spec = service.spec();
-    let key = (service.metadata().namespace(), service.metadata().name());
-    let is_headless = spec.cluster_ip() == "None";
-
-    // The Kubernetes API may be turned off, and operators keep headless Services only for their names.
-    let is_api = key == (sampan_api::DEFAULT_NAMESPACE, "kubernetes");
-    // Each node is the endpoint of these Services for itself, without an EndpointSlice.
-    let is_dns = key == ("kube-system", "kube-dns");
-    let is_proxy = service.metadata().annotations().contains_key(well_known::PROXY);
-    if is_api
-        || is_proxy
-        || ((is_headless || is_dns) && spec.selector().is_empty())
-        || spec.type_() == ServiceSpec::TYPE_EXTERNAL_NAME
-    {
-        return Detail::None;
-    }
-
-    let ports = spec.ports().iter().filter(|_| !is_headless);
-    Detail::Service {
-        selector: owned_texts(spec.selector()),
-        ports: ports.map(|port| port.name().to_owned()).collect(),
-    }
-}
-
-fn endpoints(slice: EndpointSlice<'_>) -> Detail {
-    let mut all = slice.endpoints().iter();
-    if all.all(|endpoint| endpoint.conditions().ready() == Some(false)) {
-        return Detail::None;
-    }
-
-    Detail::Endpoints {
-        service: owned(slice.metadata().labels().get(well_known::SERVICE_NAME)),
-        ports: slice.ports().iter().map(|port| port.name().to_owned()).collect(),
-    }
-}
-
-fn ingress(ingress: Ingress<'_>) -> Detail {
-    let spec = ingress.spec();
-    let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
-    let backends = paths.map(|path| path.backend()).chain([spec.default_backend()]);
-    let services = backends.map(|backend| backend.service());
-    let named = services.filter(|service| service.has(IngressServiceBackend::NAME));
-
-    Detail::Ingress {
-        services: named.map(|service| service.name().to_owned()).collect(),
-        filter: owned(ingress.metadata().annotations().get(well_known::FILTER)),
-    }
-}
-
-fn webhooks(configuration: ValidatingWebhookConfiguration<'_>) -> Detail {
-    let all = configuration
-        .webhooks()
-        .iter()
-        .map(|webhook| webhook.client_config().service());
-    let services = all.filter(|service| service.is_set());
-    let names = services.map(|service| (service.namespace().to_owned(), service.name().to_owned()));
-    Detail::Webhooks {
-        services: names.collect(),
-    }
-}
-
-fn conversion_webhook(definition: CustomResourceDefinition<'_>) -> Detail {
-    let service = definition.spec().conversion().webhook().client_config().service();
-    let name = service
-        .is_set()
-        .then(|| (service.namespace().to_owned(), service.name().to_owned()));
-    Detail::Webhooks {
-        services: Vec::from_iter(name),
     }
 }
 

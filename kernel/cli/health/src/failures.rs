@@ -8,6 +8,15 @@ use sampan_api::failures::{Failure, NOT_ANNOUNCED};
 use std::collections::BTreeMap;
 
 /// Returns each failure once, with the object that it concerns.
+///
+/// - Problem of the network: The requests to an Ingress or a route keep failing (`RequestsFail`), or those to an endpoint of a Service
+///   (`EndpointFails`). See docs/reference/health.md.
+/// - Problem of the network: No node can announce an address of a load balancer (`NotAnnounced`).
+/// - Problem of storage: The volume of a claim is full, read-only or does not answer, while a pod uses it.
+/// - Problem of nodes: The node's queries to a name server keep failing (`NameServerFails`).
+/// - Problem of nodes: The node has the data of a volume that the cluster does not know (`OrphanedVolume`).
+/// - Problem of nodes: The servers keep refusing the node a certificate for the overlay (`OverlayCertificateFails`).
+/// - Problem of nodes: The node sees more failures than it can list (`TooManyFailures`).
 pub fn of_nodes(inventory: &Inventory) -> Vec<(&Reference, Problem)> {
     let mut found = BTreeMap::<_, (&Failure, Vec<&str>)>::new();
     let mut announcers = 0;

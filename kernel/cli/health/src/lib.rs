@@ -2,6 +2,10 @@
 //!
 //! `read` fills an `Inventory` with the `Facts` of each object. `status` has the rules that need only the object, `relations`
 //! those that need warnings or other objects, and `failures` those for what the nodes see fail. `report` groups the results and gives the verdict.
+//! `waiting` gives the same findings to the commands that wait.
+//!
+//! The items "Problem of SUBJECT: …" in the docs of the rules become docs/reference/problems.md.
+mod awaited;
 mod backups;
 pub mod capacity;
 mod facts;
@@ -12,12 +16,15 @@ mod read;
 mod relations;
 mod report;
 mod restrictions;
+mod servers;
 mod slots;
 mod status;
 #[cfg(test)]
 mod tests;
+pub mod trial;
 mod versions;
 mod volume_backups;
+mod waiting;
 mod warnings;
 
 pub use backups::backups;
@@ -25,6 +32,7 @@ pub use inventory::{Focus, Scope};
 pub use read::{check, watch};
 pub use report::{Count, Finding, Report};
 pub use status::of;
+pub use waiting::{TimedOut, explain, explain_changing, wait};
 
 use sampan_api::views::Condition;
 use sampan_manifests::doc::Doc;
@@ -58,6 +66,9 @@ pub struct Problem {
     /// The request for the log of a crashed container, if only that can tell the cause.
     #[serde(skip)]
     log: Option<Box<sampan_api::rpc::LogsRequest>>,
+    /// The request for the evidence against a stopped release.
+    #[serde(skip)]
+    trial: Option<Box<sampan_api::rpc::GetTrialRequest>>,
 }
 
 impl Problem {
@@ -68,6 +79,7 @@ impl Problem {
             message: message.to_owned(),
             since: since.to_owned(),
             log: None,
+            trial: None,
         }
     }
 

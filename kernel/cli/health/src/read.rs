@@ -1,6 +1,6 @@
 //! Fills an inventory: once for `sampan status`, or by watches for the dashboard.
 use super::{
-    Problem, Report, backups,
+    Report, backups,
     facts::Facts,
     inventory::{CUSTOM, Inventory, List, SERVERS, Scope, State},
     last_lines,
@@ -55,6 +55,7 @@ pub async fn check(servers: &rpc::StatusResponse, namespace: &str, session: &Ses
 
     let mut report = Report::of(&inventory, &scope);
     last_lines::add(&mut report, session).await;
+    super::trial::add_evidence(&mut report, session).await;
     report
 }
 
@@ -72,8 +73,11 @@ pub async fn watch(scope: &Scope, session: &Session, receive: impl AsyncFn(Repor
         .map(|(name, selection)| keep(name, selection, inventory, session));
     let outages = heartbeat::run(session, async |outage| inventory.borrow_mut().outage = outage);
     let reports = async {
+        let mut lines = last_lines::LastLines::default();
         loop {
-            let report = Report::of(&inventory.borrow(), scope);
+            let mut report = Report::of(&inventory.borrow(), scope);
+            lines.add(&mut report, session).await;
+            super::trial::add_evidence(&mut report, session).await;
             let delay = match report.verdict {
                 Verdict::Loading => LOADING_INTERVAL,
                 _ => REPORT_INTERVAL,
@@ -87,7 +91,15 @@ pub async fn watch(scope: &Scope, session: &Session, receive: impl AsyncFn(Repor
 }
 
 fn failed(error: &anyhow::Error) -> List {
-    List::empty(State::Failed(failure::words(error)))
+    List::empty(state_after(error))
+}
+
+fn state_after(error: &anyhow::Error) -> State {
+    if failure::is_forbidden(error) {
+        State::Forbidden
+    } else {
+        State::Failed(failure::words(error))
+    }
 }
 
 /// Keeps the lists without a watch up to date.
@@ -113,7 +125,7 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
     let mut list = List::empty(State::Read);
     for member in &servers.members {
         let server = json!({"kind": "Server", "metadata": {"name": member.name, "uid": member.id.to_string()}});
-        list.insert(Facts::new(&server, problem_of_server(member)));
+        list.insert(Facts::new(&server, super::servers::problem(member)));
     }
     inventory.lists.insert(SERVERS, list);
 
@@ -121,31 +133,6 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
     inventory.is_other_build = !servers.version.is_empty() && servers.version != sampan_api::version::full();
     inventory.backups = backups(servers);
     inventory.silent_nodes.clone_from(&servers.silent_nodes);
-}
-
-fn problem_of_server(member: &rpc::Member) -> Option<Problem> {
-    let only_if = |is_so: bool, message| if is_so { message } else { "" };
-    let key_at_risk = super::backups::key_at_risk(member);
-    let causes = [
-        ("Stuck", member.stuck.as_str()),
-        ("Away", &member.away),
-        (
-            "CutOff",
-            only_if(member.is_cut_off(), "the leader does not hear from it"),
-        ),
-        (
-            "QuotaReached",
-            only_if(member.is_at_quota(), "the state has reached its quota"),
-        ),
-        (
-            "BackupFailed",
-            member.snapshots.as_ref().map_or("", |taken| &taken.failure),
-        ),
-        ("BackupKeyOnlyOnServer", &key_at_risk),
-    ];
-
-    let (reason, message) = causes.into_iter().find(|(_, message)| !message.is_empty())?;
-    Some(Problem::wrong(reason, message))
 }
 
 /// Keeps a built-in list up to date.
@@ -191,7 +178,7 @@ async fn follow(
 }
 
 /// Returns a list, and its revision unless the server is too old for the kind.
-async fn built_in(selection: &rpc::Selection, session: &Session) -> Result<(List, Option<u64>)> {
+pub(super) async fn built_in(selection: &rpc::Selection, session: &Session) -> Result<(List, Option<u64>)> {
     let mut list = List::empty(State::Read);
     let revision = read(selection, &mut list, |value| Ok(Facts::of(&Doc::new(value)?)), session).await?;
     Ok((list, revision))
@@ -240,7 +227,7 @@ async fn custom(scope: &Scope, session: &Session) -> List {
     {
         let read = timeout(CUSTOM_TIMEOUT, read_custom(scope, &mut list, session)).await;
         if let Err(error) = read.context("custom objects were not read in time").flatten() {
-            list.state = State::Failed(failure::words(&error));
+            list.state = state_after(&error);
         }
     }
     list
@@ -259,7 +246,10 @@ async fn read_custom(scope: &Scope, list: &mut List, session: &Session) -> Resul
             _ => continue,
         };
         let facts = |value: Value| Ok(Facts::of_custom(&value));
-        result = result.and(read(&selection, list, facts, session).await.map(drop));
+        match read(&selection, list, facts, session).await {
+            Err(error) if failure::is_forbidden(&error) && !scope.needs(kind.namespaced) => {}
+            read => result = result.and(read.map(drop)),
+        }
     }
     result
 }

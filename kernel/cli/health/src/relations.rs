@@ -1,13 +1,15 @@
 //! The rules that need more than an object's own status: its warnings, other objects, and the time.
+mod network;
+
 use super::{
     Problem, Severity, TERMINATING, UNAVAILABLE,
-    facts::{Detail, Facts, Labels, Reference},
+    facts::{Detail, Facts, Reference},
     inventory::{CLASSES, CRON_JOBS, Inventory, SLICES},
+    status::BLOCKED_BY_JOB,
     versions::OUTDATED,
     warnings::Warnings,
 };
-use sampan_api::plugin;
-use sampan_printers::Moment;
+use sampan_printers::{Moment, age};
 use std::collections::{BTreeSet, HashMap};
 
 /// Seconds after which a start or a deletion counts as stuck.
@@ -84,14 +86,20 @@ impl<'a> Relations<'a> {
         let is_known = |own: &&Problem| own.reason != OUTDATED || !self.inventory.is_other_build;
         let warning = self.warnings.latest(&facts.uid);
         if let Some(own) = facts.problem.as_ref().filter(is_known) {
-            let is_harmless = self.is_superseded(facts, own) || (warning.is_none() && self.awaits_pod(facts, own));
-            return (!is_harmless).then(|| self.with_cause(facts, self.explain(facts, own, warning)));
+            if warning.is_none() && self.awaits_pod(facts, own) {
+                let message = "the claim gets its volume once a pod uses it";
+                let waiting = Problem::new(Severity::Waiting, "WaitForFirstConsumer", message, "");
+                return self.inventory.awaited.contains(&facts.uid).then_some(waiting);
+            }
+            return (!self.is_superseded(facts, own))
+                .then(|| self.with_cause(facts, self.explain(facts, own, warning)));
         }
 
         self.unenforced_policy(&facts.object)
             .or_else(|| self.beyond_status(facts, warning))
     }
 
+    /// - Problem of pods: The node of the pod does not exist (`NodeMissing`).
     fn missing_node(&self, pod: &Facts) -> Option<Problem> {
         let Detail::Pod { node, .. } = &pod.detail else {
             return None;
@@ -100,6 +108,7 @@ impl<'a> Relations<'a> {
         is_missing.then(|| Problem::wrong("NodeMissing", &format!("its node \"{node}\" does not exist")))
     }
 
+    /// - Problem of the network: A node without root does not run the pods that a NetworkPolicy restricts (`NotEnforced`).
     fn unenforced_policy(&self, object: &Reference) -> Option<Problem> {
         let is_policy = object.api_version == "networking.k8s.io/v1" && object.kind == "NetworkPolicy";
         let node = self.rootless.filter(|_| is_policy)?;
@@ -108,6 +117,16 @@ impl<'a> Relations<'a> {
     }
 
     /// Returns the problem of an object whose own status shows none.
+    ///
+    /// - Problem of the network: An Ingress has an unresolved warning. For example, its certificate does not name its host, or its
+    ///   class belongs to another controller that has given it no address 25 s after its creation.
+    /// - Problem of the network: The certificate of an Ingress or a Gateway has expired, or is within ten days of its end and in the
+    ///   last fifth of its life.
+    /// - Problem of the network: A port for Ingresses is taken on a node (`PortConflict`). The problem is shown until its event
+    ///   expires.
+    /// - Problem of nodes: The node has sent no heartbeat for 20 s, although it is still Ready (`NoHeartbeat`).
+    /// - Problem of any object: In the last two minutes, an event has reported a host port that is taken (`HostPortConflict`), a
+    ///   plugin that has failed on a node (`PluginFailed`), `FailedDriverRegistration`, `FailedExpand` or `FileSystemResizeFailed`.
     fn beyond_status(&self, facts: &Facts, warning: Option<&Problem>) -> Option<Problem> {
         match &facts.detail {
             Detail::Service { selector, ports } => {
@@ -147,7 +166,7 @@ impl<'a> Relations<'a> {
         }
     }
 
-    /// Names the cause that the status of a node or a pod hides.
+    /// Names the cause that the status of an object hides.
     fn with_cause(&self, facts: &Facts, mut problem: Problem) -> Problem {
         match &facts.detail {
             Detail::Node(node) if !node.is_ready && self.now.seconds_since(&node.certificate_expiry) > Some(0) => {
@@ -166,9 +185,25 @@ impl<'a> Relations<'a> {
                     problem.log = None;
                 }
             }
+            Detail::CronJob { .. } if problem.reason == BLOCKED_BY_JOB => {
+                let age = age::human(self.age(&problem).unwrap_or(0));
+                problem.message = format!("a Job is still running after {age}, and {}", problem.message);
+            }
+            _ if facts.object.kind == "PersistentVolumeClaim" && problem.reason == TERMINATING => {
+                let user = self.user_of(&facts.object);
+                problem
+                    .message
+                    .extend(user.map(|pod| format!("; the pod {pod} uses it")));
+            }
             _ => {}
         }
         problem
+    }
+
+    fn user_of<'b>(&'b self, claim: &'b Reference) -> Option<&'b str> {
+        let mut pods = self.inventory.lists.get("pods")?.within(&claim.namespace);
+        let user = pods.find(|pod| pod.claims.contains(&claim.name))?;
+        Some(&user.object.name)
     }
 
     fn age(&self, problem: &Problem) -> Option<i64> {
@@ -226,112 +261,6 @@ impl<'a> Relations<'a> {
                 .inventory
                 .complete(CLASSES)
                 .is_none_or(|all| all.within("").any(waits))
-    }
-
-    fn service(&self, service: &Reference, selector: &Labels, ports: &[String]) -> Option<Problem> {
-        self.inventory.complete(SLICES)?;
-        if let Some(served) = self.served.get(&(service.namespace.as_str(), service.name.as_str())) {
-            let port = ports.iter().find(|port| !served.contains(port))?;
-            let port = if port.is_empty() {
-                "its port".to_owned()
-            } else {
-                format!("its port {port}")
-            };
-            return Some(Problem::wrong(
-                "NoEndpoints",
-                &format!("no endpoint has the target of {port}"),
-            ));
-        }
-
-        if selector.is_empty() {
-            return Some(Problem::wrong(
-                "NoEndpoints",
-                "it has no selector, and no EndpointSlice gives it a ready endpoint",
-            ));
-        }
-        self.without_pods(service, selector)
-    }
-
-    /// Returns why the selector of a Service finds no ready pod, unless its workloads want none.
-    fn without_pods(&self, service: &Reference, selector: &Labels) -> Option<Problem> {
-        let mut is_idle = false;
-        let mut is_wanted = false;
-        for facts in self
-            .inventory
-            .lists
-            .values()
-            .flat_map(|list| list.within(&service.namespace))
-        {
-            let (labels, wants_pods) = match &facts.detail {
-                Detail::Pod { labels, .. } if is_troubled(facts) => (labels, true),
-                Detail::Workload { labels, wants_pods } => (labels, *wants_pods),
-                Detail::CronJob { labels, .. } => (labels, false),
-                _ => continue,
-            };
-            if !selector.iter().all(|(key, value)| labels.get(key) == Some(value)) {
-                continue;
-            }
-
-            // The pod or its workload is listed with the cause.
-            if wants_pods && is_troubled(facts) {
-                return Some(Problem::new(
-                    Severity::Waiting,
-                    "NoEndpoints",
-                    "none of its pods is ready",
-                    "",
-                ));
-            }
-            is_idle |= !wants_pods;
-            is_wanted |= wants_pods;
-        }
-
-        let labels = Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}"))).join(",");
-        let message = format!("no ready pod has the labels {labels} and the target port");
-        (is_wanted || !is_idle).then(|| Problem::wrong("NoEndpoints", &message))
-    }
-
-    /// Returns why the servers cannot call a webhook's Service. Unlike other Services, it needs pods at all times.
-    fn webhook(&self, namespace: &str, name: &str) -> Option<Problem> {
-        self.inventory.complete(SLICES)?;
-        if !["", namespace].contains(&self.namespace) || self.served.contains_key(&(namespace, name)) {
-            return None;
-        }
-        let mut all = self.inventory.complete("services")?.within(namespace);
-        let Some(service) = all.find(|known| known.object.name == name) else {
-            let message = format!("its webhook's Service {namespace}/{name} does not exist");
-            return Some(Problem::wrong("ServiceMissing", &message));
-        };
-        // An external name has no endpoints.
-        let Detail::Service { selector, ports } = &service.detail else {
-            return None;
-        };
-        let severity = self
-            .service(&service.object, selector, ports)
-            .map_or(Severity::Wrong, |problem| problem.severity);
-        let message = format!("its webhook's Service {namespace}/{name} has no ready endpoint");
-        Some(Problem::new(severity, "NoEndpoints", &message, ""))
-    }
-
-    fn missing_service(&self, ingress: &Reference, services: &[String]) -> Option<Problem> {
-        let all = self.inventory.complete("services")?;
-        let name = services
-            .iter()
-            .find(|name| all.within(&ingress.namespace).all(|known| known.object.name != **name))?;
-        Some(Problem::wrong(
-            "ServiceMissing",
-            &format!("Service \"{name}\" not found"),
-        ))
-    }
-
-    fn missing_filter(&self, filter: &str) -> Option<Problem> {
-        let fills = |known: &Facts| matches!(&known.detail, Detail::ActivePlugin { slot } if slot == filter);
-        let is_missing = !filter.is_empty() && !self.inventory.complete(plugin::RESOURCE)?.within("").any(fills);
-        is_missing.then(|| {
-            Problem::wrong(
-                "FilterMissing",
-                &format!("no filter is active in the slot \"{filter}\""),
-            )
-        })
     }
 }
 

@@ -3,11 +3,11 @@ use super::{
     Problem, Severity, capacity,
     facts::{Facts, Reference},
     failures,
-    inventory::{Inventory, List, Scope, State},
+    inventory::{CUSTOM, Inventory, List, RESOLUTIONS, Scope, State, WARNINGS},
     relations::Relations,
     slots,
 };
-use sampan_api::time::Timestamp;
+use sampan_api::{kinds, time::Timestamp};
 use sampan_printers::Moment;
 use serde::Serialize;
 use serde_json::Value;
@@ -40,6 +40,9 @@ pub struct Report {
     pub in_progress: Vec<Finding>,
     /// The errors of reads.
     pub not_checked: BTreeSet<String>,
+    /// The lists that the user may not read.
+    #[serde(skip)]
+    pub forbidden: BTreeSet<&'static str>,
     /// By resource, for complete lists.
     #[serde(skip)]
     pub counts: BTreeMap<&'static str, Count>,
@@ -185,6 +188,7 @@ impl Report {
             report.not_checked.insert(outage.clone());
         } else if inventory.lists.values().all(|list| list.state != State::Loading) {
             report.find(inventory, scope);
+            report.note_forbidden(inventory, scope);
             report.backups.clone_from(&inventory.backups);
             report.verdict = if report.counts.is_empty() {
                 Verdict::Unreadable
@@ -204,6 +208,27 @@ impl Report {
     /// Returns whether all that is wanted runs, and all of it could be read.
     pub fn is_healthy(&self) -> bool {
         self.verdict == Verdict::Healthy
+    }
+
+    /// Names the missing rights in one line.
+    fn note_forbidden(&mut self, inventory: &Inventory, scope: &Scope) {
+        let lists = inventory
+            .lists
+            .iter()
+            .filter(|(_, list)| list.state == State::Forbidden);
+        let resource = |name: &'static str| match name {
+            WARNINGS | RESOLUTIONS => "events",
+            _ => name,
+        };
+        self.forbidden = lists.map(|(name, _)| resource(name)).collect();
+
+        let is_namespaced = |name: &str| name == CUSTOM || kinds::of_resource(name).is_some_and(|kind| kind.namespaced);
+        let needed = self.forbidden.iter().filter(|name| scope.needs(is_namespaced(name)));
+        let names: Vec<&str> = needed.filter_map(|name| name.split('.').next()).collect();
+        if !names.is_empty() {
+            self.not_checked
+                .insert(format!("You may not list {}.", names.join(", ")));
+        }
     }
 
     fn find(&mut self, inventory: &Inventory, scope: &Scope) {
@@ -252,6 +277,8 @@ fn cluster_time(inventory: &Inventory) -> Moment {
 }
 
 /// Returns the namespace that is checked, if it is known not to exist.
+///
+/// - Problem of any object: The namespace that you chose does not exist (`NotFound`).
 fn missing_namespace(inventory: &Inventory, scope: &Scope) -> Option<Reference> {
     let is_missing = !scope.namespace.is_empty() && inventory.complete("namespaces")?.objects.is_empty();
     is_missing.then(|| Reference {

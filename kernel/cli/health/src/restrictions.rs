@@ -15,6 +15,9 @@ pub const RESOURCES: &[&str] = &[
     "validatingadmissionpolicybindings.admissionregistration.k8s.io",
 ];
 
+/// - Problem of any object: An invalid selector weakens a restriction (`InvalidSelector`). It is sought in NetworkPolicies,
+///   PodDisruptionBudgets, ClusterRoles, admission webhooks, admission policies and their bindings, workloads and CronJobs except
+///   completed Jobs, and pods without a controller that have not succeeded.
 pub fn failing_open(doc: &Doc) -> Option<Problem> {
     let matters = match doc.built_in_kind() {
         // A workload reports for its pods, since its template has to change.

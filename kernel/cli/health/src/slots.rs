@@ -10,6 +10,8 @@ use sampan_api::{
 };
 
 /// Returns a problem for each such slot, under the name of its built-in plugin.
+///
+/// - Problem of plugins: No plugin is active in the slot of a built-in plugin, and the slot has no default plugin (`SlotEmpty`).
 pub fn empty(inventory: &Inventory) -> Vec<(Reference, Problem)> {
     let mut clusters = inventory
         .complete(CLUSTERS)

@@ -4,7 +4,7 @@ mod pod;
 mod workload;
 
 pub use pod::last_line;
-pub use workload::wanted_pods;
+pub use workload::{BLOCKED_BY_JOB, wanted_pods};
 
 use super::{Problem, Severity, TERMINATING, restrictions, versions};
 use sampan_api::{
@@ -35,6 +35,8 @@ pub fn of_custom(value: &Value) -> Option<Problem> {
     deletion(object).or_else(|| custom::of(object))
 }
 
+/// - Problem of workloads: The workload or a metric of an autoscaler is missing.
+/// - Problem of extensions of the API: An APIService is not available, or the names of a CustomResourceDefinition are refused.
 fn of_kind(doc: &Doc) -> Option<Problem> {
     let value = &doc.value;
     match doc.built_in_kind() {
@@ -61,6 +63,7 @@ fn of_kind(doc: &Doc) -> Option<Problem> {
     }
 }
 
+/// - Problem of any object: The object still exists two minutes after its `deletionTimestamp` (`Terminating`).
 fn deletion(object: AnyObject<'_>) -> Option<Problem> {
     let deadline = object.metadata().deletion_timestamp()?;
     let finalizers = object.metadata().finalizers();
@@ -70,6 +73,8 @@ fn deletion(object: AnyObject<'_>) -> Option<Problem> {
         format!("its deletion waits for {}", finalizers.join(","))
     } else if held.status() == "True" {
         held.message().to_owned()
+    } else if let Some(seconds @ 1..) = object.metadata().deletion_grace_period_seconds() {
+        format!("its containers are stopping, with a grace period of {seconds} s")
     } else {
         "it is being deleted".to_owned()
     };
@@ -88,6 +93,8 @@ fn warning(event: Event<'_>) -> Option<Problem> {
     })
 }
 
+/// - Problem of servers: The server cannot change its encryption key (`EncryptionFailed`), or cannot write its audit log
+///   (`AuditLogFailed`).
 fn member(member: Member<'_>) -> Option<Problem> {
     let status = member.status();
     let problem = |reason: &str, why: &str| (!why.is_empty()).then(|| Problem::wrong(reason, why));
@@ -95,6 +102,7 @@ fn member(member: Member<'_>) -> Option<Problem> {
         .or_else(|| problem("AuditLogFailed", status.audit_problem()))
 }
 
+/// - Problem of servers: A rotation of the authority is unfinished (`RotationUnfinished`). See docs/operations/authority.md.
 fn rotation(cluster: Cluster<'_>) -> Option<Problem> {
     let rotation = cluster.status().authority();
     let step = rotation.step();
@@ -109,6 +117,7 @@ fn rotation(cluster: Cluster<'_>) -> Option<Problem> {
     Some(Problem::wrong("RotationUnfinished", &message))
 }
 
+/// - Problem of nodes: The node is `NotReady`, is under pressure, or has no network.
 fn node(node: &Doc) -> Option<Problem> {
     let ready = node.object().condition("Ready");
     if ready.status() != "True" {
@@ -130,6 +139,7 @@ fn pending(doc: &Doc, message: &str) -> Problem {
     Problem::new(Severity::Waiting, "Pending", message, doc.object().created())
 }
 
+/// - Problem of the network: The load balancer of a Service gets no address (`Pending`).
 fn service(doc: &Doc) -> Option<Problem> {
     let service = Service::new(&doc.value);
     let is_balancer = service.spec().type_() == ServiceSpec::TYPE_LOAD_BALANCER;
@@ -137,6 +147,8 @@ fn service(doc: &Doc) -> Option<Problem> {
     waits.then(|| pending(doc, "the load balancer has no address"))
 }
 
+/// - Problem of storage: The volume of a claim is `Lost`, cannot be expanded, or cannot be modified (`Infeasible`).
+/// - Problem of storage: A claim gets no volume, although it is not waiting for its first pod (`WaitForFirstConsumer`).
 fn claim(doc: &Doc) -> Option<Problem> {
     let status = PersistentVolumeClaim::new(&doc.value).status();
     let errors = ["ControllerResizeError", "NodeResizeError", "ModifyVolumeError"];
@@ -151,6 +163,7 @@ fn claim(doc: &Doc) -> Option<Problem> {
     }
 }
 
+/// - Problem of storage: A volume, its attachment or a snapshot of it has `Failed`.
 fn volume(volume: PersistentVolume<'_>) -> Option<Problem> {
     let status = volume.status();
     (status.phase() == "Failed").then(|| Problem::wrong("Failed", status.message()))
@@ -186,6 +199,11 @@ fn snapshot(snapshot: VolumeSnapshot<'_>) -> Option<Problem> {
     ))
 }
 
+/// - Problem of plugins: The plugin has `Failed`, or cannot be pulled (`PullFailed`), loaded or activated.
+/// - Problem of plugins: A controller tries a read or write that its grants do not allow (`AccessDenied`).
+/// - Problem of plugins: A controller writes too much (`Throttled`).
+/// - Problem of plugins: A controller skips objects after repeated failures (`ObjectsSetAside`).
+/// - Problem of plugins: The plugin was rolled back, although its manifest says that it should be active.
 fn plugin(doc: &Doc) -> Option<Problem> {
     let plugin = Plugin::new(&doc.value);
     if plugin.status().phase() == "Failed" {

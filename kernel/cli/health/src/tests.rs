@@ -428,3 +428,32 @@ fn a_backup_is_overdue_from_the_time_that_its_schedule_names() {
     assert!(matches!(&problems(LONG_AGO)[..], [one] if one.contains("BackupOverdue: the claim data")));
     assert_eq!(problems("2999-01-01T00:00:00Z"), [""; 0]);
 }
+
+#[test]
+fn a_cron_job_whose_runs_wait_for_a_hung_job_names_it() {
+    let cron = |is_overdue: bool, active: &str, suspend: bool| {
+        let job = json!({"name": "web-1", "creationTimestamp": LONG_AGO, "missedRuns": 12, "isOverdue": is_overdue});
+        let status =
+            json!({"active": [{"name": active}], "lastSkipped": {"reason": "JobAlreadyActive", "blockedBy": job}});
+        ("cj", json!({"spec": {"suspend": suspend}, "status": status}))
+    };
+    finds(&[cron(true, "web-1", false)], "12 runs in a row have not started");
+    finds(&[cron(true, "web-1", false)], "delete the Job web-1");
+    finds(&[cron(false, "web-1", false)], "");
+    finds(&[cron(true, "web-1", true)], "");
+    finds(
+        &[cron(true, "web-2", false), event("Warning", "cj", "JobAlreadyActive")],
+        "",
+    );
+}
+
+#[test]
+fn a_deleted_claim_names_a_pod_that_still_holds_it() {
+    let claim = (
+        "pvc",
+        json!({"metadata": {"deletionTimestamp": LONG_AGO, "finalizers": ["a/b"]}}),
+    );
+    let mut pod = condition("Ready", "True");
+    pod["spec"] = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "web"}}]});
+    finds(&[claim, ("po", pod)], "waits for a/b; the pod web uses it");
+}

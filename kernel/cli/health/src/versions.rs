@@ -13,6 +13,9 @@ const BACK_UP: &str = "`sampan volume backup now -A`";
 const SHIP: &str = "`sampan logs ship` with its flags";
 
 /// Returns a problem for a log shipper, the controller of backups, or a federation's controller or worker, of another build than this one.
+///
+/// - Problem of workloads: What `logs ship`, `volume backup` or `federation join` has installed has another version than the servers
+///   (`Outdated`). Only a `sampan` of the servers' build checks this.
 pub fn outdated(doc: &Doc) -> Option<Problem> {
     let part = match doc.built_in_kind() {
         "Plugin" => controller(Plugin::new(&doc.value))?,

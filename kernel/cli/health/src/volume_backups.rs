@@ -8,6 +8,9 @@ use sampan_api::{
 use sampan_manifests::doc::AnyObject;
 
 /// Returns the failure that the controller reports for a BackupSchedule, a BackupRepository or a VolumeRestore.
+///
+/// - Problem of storage: A backup, its check or a restore (`RestoreFailed`) has failed, or backups are lost. See
+///   docs/operations/volume-backups.md.
 pub fn failure(object: AnyObject<'_>) -> Option<Problem> {
     if object.api_version() != backup_model::API_VERSION {
         return None;
@@ -23,6 +26,8 @@ pub fn failure(object: AnyObject<'_>) -> Option<Problem> {
 }
 
 /// Returns the problem that a BackupSchedule has from the time in its `since`. That needs no controller, which may be the cause.
+///
+/// - Problem of storage: A backup is due and missing, or no controller has taken up its schedule (`BackupOverdue`).
 pub fn overdue(object: AnyObject<'_>) -> Option<Problem> {
     if object.api_version() != backup_model::API_VERSION || object.kind() != "BackupSchedule" {
         return None;
@@ -73,6 +78,8 @@ impl NodeVolume {
     }
 
     /// Returns the problem of a volume whose node or data is gone. Only a namespace's own volumes count in its report.
+    ///
+    /// - Problem of storage: The node of a volume has left the cluster, or has lost the volume's data (`VolumeLost`).
     pub fn loss(&self, has_node: bool, scope: &str) -> Option<Problem> {
         let NodeVolume {
             node, namespace, claim, ..

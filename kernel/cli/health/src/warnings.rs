@@ -3,11 +3,13 @@ use super::{
     Problem,
     facts::{Detail, Facts},
     inventory::{Inventory, RESOLUTIONS, WARNINGS},
+    status::BLOCKED_BY_JOB,
 };
 use std::collections::HashMap;
 
-/// Warnings that are never the cause: the objects say whether the first three are still true, and the others break nothing.
-const NO_CAUSES: [&str; 5] = [
+/// Warnings that are never the cause: the objects say whether the first four are still true, and the others break nothing.
+const NO_CAUSES: [&str; 6] = [
+    BLOCKED_BY_JOB,
     "FailedScheduling",
     "ServiceMissing",
     "FilterMissing",

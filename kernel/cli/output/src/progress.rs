@@ -35,6 +35,12 @@ pub fn spinner(what: &str) -> ProgressBar {
     bar
 }
 
+/// Prints a line to stderr in the place of a spinner, which then draws itself below it.
+pub fn note_above(line: &str) {
+    let erase = if terminal::draws_progress() { "\r\u{1b}[2K" } else { "" };
+    terminal::note(&format!("{erase}{line}"));
+}
+
 fn styled(create: impl FnOnce() -> ProgressBar, template: &str, what: &str) -> ProgressBar {
     if !terminal::draws_progress() {
         return ProgressBar::hidden();

@@ -42,7 +42,10 @@ pub async fn pods_of(owner: &Doc, session: &Session) -> Result<Vec<Doc>> {
 }
 
 /// Returns the label selector of an object's pods. It is empty if the object has none.
-fn selector_of(owner: &Doc) -> Result<String> {
+///
+/// # Errors
+/// If the kind has no pods.
+pub fn selector_of(owner: &Doc) -> Result<String> {
     let value = &owner.value;
     let labels = match owner.built_in_kind() {
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" => {

@@ -124,3 +124,22 @@ fn status_names_a_plugin_that_widens_what_nodes_read() {
     );
     assert!(server.ok(&format!("{load} hub --replace")).contains("slot routes"));
 }
+
+#[test]
+fn a_job_that_holds_back_the_runs_of_its_cron_job_is_a_problem_until_it_is_gone() {
+    let server = TestServer::new();
+    let cron = "{apiVersion: batch/v1, kind: CronJob, metadata: {name: backup}, spec: {schedule: '@every 1s', \
+        concurrencyPolicy: Forbid, jobTemplate: {spec: {suspend: true, template: {spec: {restartPolicy: Never, \
+        containers: [{name: c, image: c}]}}}}}}";
+    server.ok(&format!("apply -f {}", server.file("cron.yaml", cron)));
+
+    let problem = "CronJob default/backup: JobAlreadyActive: a Job is still running after ";
+    let status = server.until("status", |text| text.contains(problem));
+    let job = server.ok("get jobs -o jsonpath={.items[0].metadata.name}");
+    assert!(status.contains(&format!("delete the Job {job} ")), "{status}");
+    server.until("events --types=Warning", |text| text.contains("JobAlreadyActive"));
+
+    server.ok(r#"patch cronjob backup -p {"spec":{"schedule":"@yearly"}}"#);
+    server.ok(&format!("delete job {job}"));
+    server.until("status", |text| text.contains("Problems:  none"));
+}

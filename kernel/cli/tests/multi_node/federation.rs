@@ -478,7 +478,10 @@ fn use_kubernetes(clusters: &Clusters, kubeconfig: &Path) {
     clusters.ok(HUB, "wait propagationpolicy/on-kube --for=condition=Applied");
     clusters.until_status(&["on-kube", "kube=0/0"]);
     let done = clusters.run(HUB, "federation leave kube");
-    assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
+    let only_waits = String::from_utf8_lossy(&done.stderr)
+        .lines()
+        .all(|line| line.starts_with("Waiting: "));
+    assert!(done.status.success() && only_waits, "{done:?}");
 }
 
 fn leave(clusters: &Clusters) {

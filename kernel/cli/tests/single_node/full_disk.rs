@@ -16,12 +16,12 @@ use std::{
 use test_support::manifests::PodManifest;
 
 /// A small tmpfs, which is unmounted when dropped.
-struct Disk {
+pub struct Disk {
     path: PathBuf,
 }
 
 impl Disk {
-    fn mount(path: PathBuf, size: &str) -> Self {
+    pub fn mount(path: PathBuf, size: &str) -> Self {
         fs::create_dir_all(&path).unwrap();
         let options = format!("size={size},mode=0700");
         run(
@@ -272,6 +272,40 @@ fn a_server_recovers_from_a_full_disk() {
     cluster.note();
     cluster.ok("delete pods --all");
     cluster.finish();
+}
+
+#[test]
+fn a_servers_disk_is_a_problem_before_a_write_fails() {
+    if !have(&["mount"]) || !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::mount(dir.path().join("data"), "1g");
+    let server = TestServer::with(dir, &["--no-agent"]);
+    let resize = |size: &str| {
+        run(
+            "mount",
+            &["-o", &format!("remount,size={size}"), &disk.path.display().to_string()],
+        )
+    };
+    let is_healthy = |text: &str| text.contains("Problems:  none");
+    server.until("status", is_healthy);
+
+    resize("240m");
+    let status = server.ok("status");
+    assert!(
+        status.contains("DiskNearlyFull") && !status.contains("no history"),
+        "{status}"
+    );
+    resize("100m");
+    server.ok("create configmap unrecorded");
+    server.until("status", |text| text.contains("it records no history"));
+
+    resize("1g");
+    server.ok("create configmap recorded");
+    server.until("status", is_healthy);
+    // The server's directory cannot be removed with a mount in it.
+    drop(disk);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! `attach`: connects to the first process of a container. `run` and `debug` do the same with their new containers.
+use super::pod_start::PodStart;
 use crate::remote::{Connection, DetachKeys, End, Streams, pods};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{
     Reason, rpc,
-    views::{Container, ContainerStateTerminated, ContainerStatus, EnvVar},
+    views::{Container, ContainerStateTerminated, ContainerStatus, EnvVar, Pod},
 };
 use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_output::terminal;
@@ -55,10 +56,21 @@ pub struct SessionArgs {
     pub pod_running_timeout: Duration,
 }
 
+impl SessionArgs {
+    /// Returns the pod that an object stands for.
+    pub(super) async fn pod_of(&self, object: Doc, session: &Session) -> Result<Doc> {
+        let start = PodStart {
+            timeout: self.pod_running_timeout,
+            is_quiet: self.quiet,
+        };
+        start.pod_of(object, session).await
+    }
+}
+
 pub async fn run(args: AttachArgs, session: &Session) -> Result<ExitCode> {
     let flags = &args.session;
     let named = pods::named(Some(&args.target), &Files::default(), session).await?;
-    let pod = pods::pod_of(named, flags.pod_running_timeout, session).await?;
+    let pod = flags.pod_of(named, session).await?;
     pods::check_active(&pod, "attach a container in")?;
 
     let container = Container::new(pods::container(&pod, flags.container.as_deref(), flags.quiet)?);
@@ -170,17 +182,24 @@ impl NewContainerArgs {
     /// # Errors
     /// If it does not start in time, or the session fails.
     pub async fn attach(&self, pod: &Doc, name: &str, timeout: Duration, session: &Session) -> Result<End> {
+        // An ephemeral container that cannot start is no problem of its pod.
+        let ephemeral = Pod::new(&pod.value).spec().ephemeral_containers();
+        let warns = !self.quiet && ephemeral.iter().any(|container| container.name() == name);
         let mut warned = String::new();
         let has_started = |pod: &Doc| {
             let state = ContainerStatus::new(pods::status(pod, name)).state();
             let message = state.waiting().message();
-            if !self.quiet && !message.is_empty() && message != warned {
+            if warns && !message.is_empty() && message != warned {
                 terminal::warn(&format!("container {name}: {message}"));
                 message.clone_into(&mut warned);
             }
             state.running().is_set() || last_end(pod, name).is_some()
         };
-        let mut pod = pods::wait(pod, timeout, session, has_started).await?;
+        let start = PodStart {
+            timeout,
+            is_quiet: self.quiet,
+        };
+        let mut pod = start.wait(pod, session, has_started).await?;
 
         if ContainerStatus::new(pods::status(&pod, name))
             .state()
@@ -196,8 +215,9 @@ impl NewContainerArgs {
             match Connection::open(&pod, name, process(true), streams, session).await {
                 Ok(connection) => return stay(connection, &pod, name, hints, session).await,
                 Err(error) if failure::reason(&error) == Some(Reason::Conflict) => {
-                    let ended = pods::wait(&pod, STATUS_TIMEOUT, session, |pod| last_end(pod, name).is_some());
-                    pod = ended.await.or(Err(error))?;
+                    let ended = pods::wait(&pod, session, |pod| last_end(pod, name).is_some());
+                    let ended = tokio::time::timeout(STATUS_TIMEOUT, ended).await;
+                    pod = ended.ok().and_then(Result::ok).ok_or(error)?;
                 }
                 Err(error) => return Err(error),
             }

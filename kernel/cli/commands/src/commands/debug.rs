@@ -75,9 +75,7 @@ pub async fn run(args: DebugArgs, session: &Session) -> Result<ExitCode> {
     if !args.new.attaches() {
         return Ok(ExitCode::SUCCESS);
     }
-    let reported = pods::wait(&pod, Duration::MAX, session, |pod| {
-        pods::status(pod, &container).is_object()
-    });
+    let reported = pods::wait(&pod, session, |pod| pods::status(pod, &container).is_object());
     let reported = tokio::time::timeout(HINT_DELAY, reported).await.ok().transpose()?;
     if reported.is_none() {
         args.note(&format!(

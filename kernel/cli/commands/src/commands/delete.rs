@@ -10,6 +10,7 @@ use crate::{
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{self, write_request::Call, write_response::Outcome};
+use sampan_health::TimedOut;
 use sampan_manifests::doc::{Doc, typed};
 use sampan_output::{
     formats::{Format, merged},
@@ -117,8 +118,10 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
     unknown.iter().for_each(|error| errors.fail(error));
 
     if args.wait && !args.force {
+        let current = std::cell::Cell::new(0);
         let all = async {
-            for doc in &going {
+            for (at, doc) in going.iter().enumerate() {
+                current.set(at);
                 let spinner = progress::spinner(&format!("deleting {}", doc.full_name()));
                 match until_gone(doc, session).await {
                     // As in kubectl, a user who may only delete does not wait.
@@ -129,11 +132,12 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
             }
             Ok::<_, anyhow::Error>(())
         };
-        let Ok(waited) = within(args.timeout, all).await else {
-            bail!(
+        let left = || Vec::from_iter(going[current.get()..].iter().map(Doc::key));
+        let Ok(waited) = within(args.timeout, sampan_health::explain_changing(&left, session, all)).await else {
+            return Err(TimedOut::of(&left(), session).await.error(format!(
                 "timed out waiting for the deletion after {:?}; it continues in the background",
                 args.timeout
-            );
+            )));
         };
         waited?;
     }

@@ -41,7 +41,7 @@ pub async fn run(args: ExecArgs, session: &Session) -> Result<ExitCode> {
     }
     let flags = &args.session;
     let named = pods::named(args.target.as_deref(), &args.files, session).await?;
-    let pod = pods::pod_of(named, flags.pod_running_timeout, session).await?;
+    let pod = flags.pod_of(named, session).await?;
     pods::check_active(&pod, "exec into a container in")?;
     let container = pods::container(&pod, flags.container.as_deref(), flags.quiet)?;
     let streams = Streams::standard(flags.stdin, flags.tty, flags.quiet)?;

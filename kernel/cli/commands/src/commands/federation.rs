@@ -8,7 +8,7 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
-use federation_model::views::PropagationPolicy;
+use federation_model::{NAMESPACE, views::PropagationPolicy, worker_name};
 use sampan_api::{
     Key,
     rpc::RemovePluginRequest,
@@ -41,6 +41,7 @@ const JOIN_EXAMPLES: &str = "Examples:
   sampan federation join west --address https://west.example:6443 --allow widgets.example.com";
 
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  sampan federation join east --label region=eu\n  sampan federation status")]
 pub struct FederationArgs {
     #[command(subcommand)]
     verb: Verb,
@@ -138,9 +139,12 @@ pub async fn run(args: FederationArgs, global: &Global) -> Result<()> {
     match args.verb {
         Verb::Join(args) => join(args, Hub::open(hub).await?, global).await?,
         Verb::Leave { name, force, timeout } => {
-            let has_others = Hub::open(hub).await?.leave(&name, force, timeout).await?;
+            let session = global.session()?;
+            let hub = Hub::open(hub).await?;
+            let has_others =
+                sampan_health::explain(&parts_of(&name), &session, hub.leave(&name, force, timeout)).await?;
             if !has_others {
-                remove_controller(&global.session()?).await?;
+                remove_controller(&session).await?;
             }
             println!("managedcluster.federation.sampan/{name} left");
         }
@@ -153,6 +157,15 @@ pub async fn run(args: FederationArgs, global: &Global) -> Result<()> {
         },
     }
     Ok(())
+}
+
+/// Returns the objects of the hub on which the joining or leaving of a member depends.
+fn parts_of(member: &str) -> [Key; 3] {
+    [
+        Key::new("managedclusters.federation.sampan", "", member),
+        Key::new("deployments.apps", NAMESPACE, &worker_name(member)),
+        Key::new(sampan_api::plugin::RESOURCE, "", PLUGIN),
+    ]
 }
 
 /// Returns a client of the Kubernetes API of the cluster that the flags select.
@@ -209,7 +222,8 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     let loaded = load_component(&image, sampan_addons::FEDERATION_WORKER, &session).await;
     loaded.context("cannot load the worker's image")?;
 
-    hub.join(&member, &cluster, &image, args.timeout).await?;
+    let joining = hub.join(&member, &cluster, &image, args.timeout);
+    sampan_health::explain(&parts_of(&name), &session, joining).await?;
     println!("managedcluster.federation.sampan/{name} joined");
     Ok(())
 }

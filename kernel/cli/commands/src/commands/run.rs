@@ -159,8 +159,9 @@ async fn attach(args: &RunArgs, pod: &Doc, session: &Session) -> Result<End> {
     let name = Container::new(pods::container(pod, None, true)?).name();
     let timeout = args.pod_running_timeout;
     let end = args.container.attach(pod, name, timeout, session).await?;
+    let ended = pods::wait(pod, session, |pod| last_end(pod, name).is_some());
     if matches!(end, End::Exited(1..))
-        && let Ok(pod) = pods::wait(pod, timeout, session, |pod| last_end(pod, name).is_some()).await
+        && let Ok(Ok(pod)) = tokio::time::timeout(timeout, ended).await
         && let Some(state) = last_end(&pod, name)
     {
         let reason = state.reason();

@@ -3,12 +3,14 @@ use crate::{
     commands::version,
     targets::{self, Scope},
 };
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use sampan_api::{
-    rpc,
+    Key, rpc,
     views::{Member, MemberEncryption},
 };
+use sampan_health::TimedOut;
+use sampan_manifests::doc::Doc;
 use sampan_output::{Table, formats::Format, terminal};
 use sampan_printers::age;
 use sampan_session::Session;
@@ -76,7 +78,9 @@ pub async fn run(args: SecretsEncryptArgs, session: &Session) -> Result<()> {
     session
         .once(session.keys().encrypt(rpc::EncryptRequest { rotate }))
         .await?;
-    wait_for_servers(session, wait.timeout).await?;
+    let members = Scope::default().list(targets::kind("members")?, session).await?;
+    let members = Vec::from_iter(members.iter().map(Doc::key));
+    sampan_health::explain(&members, session, wait_for_servers(&members, wait.timeout, session)).await?;
     terminal::note(if rotate {
         "The key files have changed: replace the copies that you keep of them."
     } else {
@@ -85,7 +89,7 @@ pub async fn run(args: SecretsEncryptArgs, session: &Session) -> Result<()> {
     Ok(())
 }
 
-async fn wait_for_servers(session: &Session, timeout: Duration) -> Result<()> {
+async fn wait_for_servers(members: &[Key], timeout: Duration, session: &Session) -> Result<()> {
     let started = Instant::now();
     let mut shown = String::new();
     loop {
@@ -97,7 +101,10 @@ async fn wait_for_servers(session: &Session, timeout: Duration) -> Result<()> {
             if left.is_empty() {
                 return Ok(());
             }
-            bail!("not complete on {names}. Each server goes on when it can: see `sampan secrets-encrypt status`");
+            let message = format!(
+                "not complete on {names}. Each server goes on when it can: see `sampan secrets-encrypt status`"
+            );
+            return Err(TimedOut::of(members, session).await.error(message));
         }
 
         if names != shown {

@@ -381,6 +381,7 @@ pub fn to_json(member: &rpc::Member) -> Value {
         "applied": member.applied, "lag": member.lag, "active": member.active, "reachable": reachable,
         "away": (!reachable).then_some(&member.away), "silentMillis": member.silent_ms,
         "stuck": (!member.stuck.is_empty()).then_some(&member.stuck), "disk": disk, "snapshots": snapshots,
+        "historyProblem": (!member.history_problem.is_empty()).then_some(&member.history_problem),
         "version": member.version, "level": member.level})
 }
 

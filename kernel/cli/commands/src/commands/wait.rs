@@ -6,7 +6,8 @@ use crate::{
 };
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_api::views::DeploymentStatus;
+use sampan_api::{Key, views::DeploymentStatus};
+use sampan_health::TimedOut;
 use sampan_manifests::doc::Doc;
 use sampan_output::progress;
 use sampan_printers::{age, jsonpath};
@@ -14,7 +15,13 @@ use sampan_session::{
     Session, WatchEvent,
     failure::{self, ErrorTracker},
 };
-use std::time::Duration;
+use std::{
+    slice,
+    time::{Duration, Instant},
+};
+
+/// The most objects whose timeout is given with its causes.
+const MAX_EXPLAINED: usize = 10;
 
 const EXAMPLES: &str = "Examples:
   sampan wait --for=condition=Available deploy/web --timeout=60s
@@ -138,32 +145,42 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
     }
 
     // The timeout is for all objects together.
-    let end = tokio::time::Instant::now() + args.timeout;
+    let began = Instant::now();
     let mut errors = ErrorTracker::default();
+    let mut timeouts = 0;
     for (target, namespace) in &waited {
-        let name = format!("{}/{}", target.kind.plural, target.name.as_deref().unwrap_or_default());
-        let spinner = progress::spinner(&format!("waiting for {name}"));
-        let result = if args.timeout.is_zero() {
-            once(&args.goal, target, namespace, session).await
-        } else {
-            match tokio::time::timeout_at(end, until(&args.goal, target, namespace, session)).await {
-                Ok(result) => result.map(|()| true),
-                Err(_) => Ok(false),
-            }
-        };
+        let name = target.name.as_deref().unwrap_or_default();
+        let keys = [targets::key(target.kind, namespace, name)];
+        let plural = target.kind.plural;
+
+        let spinner = progress::spinner(&format!("waiting for {plural}/{name}"));
+        let left = args.timeout.saturating_sub(began.elapsed());
+        let result = is_met_within(&args.goal, &keys[0], left, session).await;
         spinner.finish_and_clear();
 
         match result {
-            Ok(true) => println!(
-                "{}/{} condition met",
-                sampan_manifests::doc::typed(target.kind),
-                target.name.as_deref().unwrap_or_default()
-            ),
-            Ok(false) => errors.fail(&anyhow::anyhow!("timed out waiting for the condition on {name}")),
+            Ok(true) => println!("{}/{name} condition met", sampan_manifests::doc::typed(target.kind)),
+            Ok(false) => {
+                timeouts += 1;
+                let explained: &[_] = if timeouts <= MAX_EXPLAINED { &keys } else { &[] };
+                let late = TimedOut::of(explained, session).await;
+                errors.fail(&late.error(format!("timed out waiting for the condition on {plural}/{name}")));
+            }
             Err(error) => errors.fail(&error),
         }
     }
     errors.finish()
+}
+
+async fn is_met_within(goal: &Goal, key: &Key, limit: Duration, session: &Session) -> Result<bool> {
+    if limit.is_zero() {
+        return once(goal, key, session).await;
+    }
+    let waiting = sampan_health::explain(slice::from_ref(key), session, until(goal, key, session));
+    match tokio::time::timeout(limit, waiting).await {
+        Ok(result) => result.map(|()| true),
+        Err(_) => Ok(false),
+    }
 }
 
 async fn is_met(goal: &Goal, doc: &Doc, session: &Session) -> bool {
@@ -171,9 +188,8 @@ async fn is_met(goal: &Goal, doc: &Doc, session: &Session) -> bool {
     goal.reached(doc) && !(is_condition && federation::is_behind_its_objects(doc, session).await)
 }
 
-async fn once(goal: &Goal, target: &Target, namespace: &str, session: &Session) -> Result<bool> {
-    let key = targets::key(target.kind, namespace, target.name.as_deref().unwrap_or_default());
-    match session.get(&key).await {
+async fn once(goal: &Goal, key: &Key, session: &Session) -> Result<bool> {
+    match session.get(key).await {
         Ok(doc) => Ok(is_met(goal, &doc, session).await),
         Err(error) if failure::is_not_found(&error) && *goal == Goal::Delete => Ok(true),
         Err(error) if failure::is_not_found(&error) && *goal == Goal::Create => Ok(false),
@@ -181,9 +197,8 @@ async fn once(goal: &Goal, target: &Target, namespace: &str, session: &Session) 
     }
 }
 
-async fn until(goal: &Goal, target: &Target, namespace: &str, session: &Session) -> Result<()> {
-    let key = targets::key(target.kind, namespace, target.name.as_deref().unwrap_or_default());
-    let mut watcher = session.watch_object(&key, 0);
+async fn until(goal: &Goal, key: &Key, session: &Session) -> Result<()> {
+    let mut watcher = session.watch_object(key, 0);
     let mut there = false;
     loop {
         match watcher.next().await? {
@@ -199,7 +214,7 @@ async fn until(goal: &Goal, target: &Target, namespace: &str, session: &Session)
                 Goal::Delete => return Ok(()),
                 Goal::Create => {}
                 // As in kubectl, a missing object is an error.
-                _ => return Err(sampan_api::ApiError::not_found(&key).into()),
+                _ => return Err(sampan_api::ApiError::not_found(key).into()),
             },
             WatchEvent::Synced(_) => {}
             WatchEvent::Restarted => there = false,

@@ -180,7 +180,9 @@ impl Run<'_> {
             self.adopt().await?;
         }
         if stage == Stage::Webhooks && !holds {
-            self.await_webhooks(&items, timeout).await?;
+            let named = items.iter().flat_map(|at| stages::services_of(&self.plan.items[*at]));
+            let services = Vec::from_iter(named.map(|(namespace, name)| Key::new("services", &namespace, &name)));
+            sampan_health::explain(&services, self.session, self.await_webhooks(&items, timeout)).await?;
         }
 
         let known_guards = self.plan.guards.len();

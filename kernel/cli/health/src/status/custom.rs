@@ -7,6 +7,7 @@ use sampan_api::{
 use sampan_kinds::client_rules::of_cni_policy;
 use sampan_manifests::doc::AnyObject;
 
+/// - Problem of the network: A policy of a CNI plugin exists, such as a CiliumNetworkPolicy, and nothing enforces it (`NotEnforced`).
 pub fn of(object: AnyObject<'_>) -> Option<Problem> {
     let unenforced = of_cni_policy(object.api_version(), object.kind());
     let certificate = object.condition("sampan.dev/CertificateProblem");
@@ -20,6 +21,9 @@ pub fn of(object: AnyObject<'_>) -> Option<Problem> {
         .or_else(|| unserved(object))
 }
 
+/// - Problem of custom objects: The condition `Ready` or `Available` has not been true for two minutes.
+/// - Problem of custom objects: The condition `Accepted`, `Programmed`, `Synced` or `Healthy` has been false for two minutes.
+/// - Problem of custom objects: The condition `Stalled`, `Degraded` or `Failed` has been true for two minutes.
 fn bad_condition(object: AnyObject<'_>) -> Option<Condition<'_>> {
     let all = |names: &'static [&str]| names.iter().map(|name| object.condition(name));
     let failure = all(&["Stalled", "Degraded", "Failed"]).find(|found| found.status() == "True");
@@ -29,6 +33,9 @@ fn bad_condition(object: AnyObject<'_>) -> Option<Condition<'_>> {
 }
 
 /// The Gateway API has the conditions of a route under each of its Gateways, and those of a Gateway also under each listener.
+///
+/// - Problem of the network: For a route, a policy or a Gateway, `Accepted` or `ResolvedRefs` has been false for two minutes at one of
+///   its Gateways or listeners.
 fn refused_part(object: AnyObject<'_>) -> Option<Condition<'_>> {
     let status = gateway_api::Status::new(object.status());
     let lists = [status.parents(), status.ancestors(), status.listeners()];
@@ -38,6 +45,8 @@ fn refused_part(object: AnyObject<'_>) -> Option<Condition<'_>> {
 }
 
 /// Returns a problem for a Gateway or a route that no controller has taken up.
+///
+/// - Problem of the network: No controller has taken up a route or a Gateway for two minutes (`NotServed`).
 fn unserved(object: AnyObject<'_>) -> Option<Problem> {
     object.api_version().strip_prefix("gateway.networking.k8s.io/")?;
     let message = match object.kind() {

@@ -9,6 +9,12 @@ use sampan_manifests::doc::Doc;
 /// The characters that are shown of the last line of a container's termination message or log.
 const MAX_LAST_WORDS: usize = 300;
 
+/// - Problem of pods: No node fits the pod.
+/// - Problem of pods: An image is missing, or a container cannot start or has crashed.
+/// - Problem of pods: The pod is not ready, and a warning explains why, such as a failed probe or mount, or a network interface that
+///   another program has removed.
+/// - Problem of pods: The pod has been `Pending` or `NotReady` for two minutes.
+/// - Problem of pods: The pod cannot be resized.
 pub fn of(pod: &Doc) -> Option<Problem> {
     let status = Pod::new(&pod.value).status();
     let phase = status.phase();

@@ -1,5 +1,5 @@
 //! The problems of the objects that make pods.
-use crate::{Problem, Severity, UNAVAILABLE};
+use crate::{Problem, Severity, UNAVAILABLE, trial};
 use sampan_api::{
     json::FieldValue,
     views::{
@@ -9,6 +9,9 @@ use sampan_api::{
 };
 use sampan_manifests::doc::Doc;
 
+/// The reason of a CronJob whose runs wait for an earlier Job, and of its event.
+pub const BLOCKED_BY_JOB: &str = "JobAlreadyActive";
+
 /// The counts in a workload's status.
 struct Progress {
     ready: i64,
@@ -17,9 +20,12 @@ struct Progress {
     observed_generation: i64,
 }
 
+/// - Problem of workloads: One of the workload's pods has a problem, or the creation of its pods is refused.
+/// - Problem of workloads: The rollout is past its deadline.
 pub fn of(doc: &Doc) -> Option<Problem> {
     let progress = progress(doc);
-    Problem::with_status(doc, &["ReplicaFailure"], "True")
+    trial::problem(doc)
+        .or_else(|| Problem::with_status(doc, &["ReplicaFailure"], "True"))
         .or_else(|| Problem::with_status(doc, &["Progressing"], "False"))
         .or_else(|| too_few(doc, progress.ready, "ready"))
         .or_else(|| too_few(doc, progress.updated?, "up to date"))
@@ -123,18 +129,42 @@ fn unobserved(doc: &Doc, observed_generation: i64) -> Option<Problem> {
     is_behind.then(|| unavailable("its controller has not seen the latest change"))
 }
 
+/// - Problem of workloads: A Job has failed, unless its CronJob has succeeded since.
 pub fn job(doc: &Doc) -> Option<Problem> {
     // `active` also counts pods whose creation was refused.
     let ready = Job::new(&doc.value).status().ready().unwrap_or(0);
     Problem::with_status(doc, &["Failed", "FailureTarget"], "True").or_else(|| too_few(doc, ready, "ready"))
 }
 
+/// - Problem of workloads: The Job of a CronJob is refused, or has missed its time (`MissSchedule`).
+/// - Problem of workloads: A Job seems to hang, and keeps later runs of its CronJob from starting (`JobAlreadyActive`).
 pub fn cron_job(doc: &Doc) -> Option<Problem> {
     let cron = CronJob::new(&doc.value);
+    if cron.spec().suspend() {
+        return None;
+    }
+
     let skipped = cron.status().last_skipped();
     let reason = skipped["reason"].text();
-
-    let is_missed = reason == "MissSchedule" && !cron.spec().suspend();
     let message = "the latest Job was not started in time";
-    is_missed.then(|| Problem::new(Severity::Wrong, reason, message, skipped["time"].text()))
+    let missed = || Problem::new(Severity::Wrong, reason, message, skipped["time"].text());
+    hung_job(cron).or_else(|| (reason == "MissSchedule").then(missed))
+}
+
+/// Returns the problem of a CronJob whose runs wait for a Job that seems to hang. It lasts since that Job's creation.
+fn hung_job(cron: CronJob<'_>) -> Option<Problem> {
+    let job = &cron.status().last_skipped()["blockedBy"];
+    let name = job["name"].text();
+    let is_active = cron.status().active().iter().any(|active| active.name() == name);
+    if !is_active || job["isOverdue"] != true {
+        return None;
+    }
+
+    let message = format!(
+        "{} runs in a row have not started, since concurrencyPolicy is Forbid: delete the Job {name} if it hangs, and set \
+         activeDeadlineSeconds",
+        job["missedRuns"]
+    );
+    let since = job["creationTimestamp"].text();
+    Some(Problem::new(Severity::Wrong, BLOCKED_BY_JOB, &message, since))
 }

@@ -1,6 +1,6 @@
 //! Finds the pod and the container that a command means, and waits for containers.
 use crate::{
-    Session, WatchEvent, owner_pods,
+    Session, WatchEvent,
     targets::{self, TargetArgs},
 };
 use anyhow::{Context, Result, bail};
@@ -8,7 +8,6 @@ use sampan_api::views::{Container, ContainerStatus, Pod};
 use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_output::terminal;
 use serde_json::Value;
-use std::time::Duration;
 
 /// Annotation that names the container to use without `-c`.
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
@@ -38,19 +37,6 @@ pub async fn named(name: Option<&str>, files: &Files, session: &Session) -> Resu
     };
     let name = target.name.as_deref().unwrap_or_default();
     session.get(&targets::key(target.kind, namespace, name)).await
-}
-
-/// Returns an object that is a pod. Of any other, returns a pod once that has left the phase `Pending`.
-///
-/// # Errors
-/// If the object has no pods, or after the timeout.
-pub async fn pod_of(object: Doc, timeout: Duration, session: &Session) -> Result<Doc> {
-    if object.kind.kind == "Pod" {
-        return Ok(object);
-    }
-    let pod = owner_pods::pods_of(&object, session).await?.remove(0);
-    let runs = |pod: &Doc| !matches!(Pod::new(&pod.value).status().phase(), "" | "Pending");
-    wait(&pod, timeout, session, runs).await
 }
 
 /// Returns the containers of all lists.
@@ -123,28 +109,19 @@ pub fn check_active(pod: &Doc, action: &str) -> Result<()> {
 /// Waits until a pod meets a condition, and returns it.
 ///
 /// # Errors
-/// If it ends or is deleted before, or after the timeout.
-pub async fn wait(
-    pod: &Doc,
-    timeout: Duration,
-    session: &Session,
-    mut is_met: impl FnMut(&Doc) -> bool,
-) -> Result<Doc> {
+/// If it ends or is deleted before.
+pub async fn wait(pod: &Doc, session: &Session, mut is_met: impl FnMut(&Doc) -> bool) -> Result<Doc> {
     if is_met(pod) {
         return Ok(pod.clone());
     }
     let name = pod.name();
     let mut watcher = session.watch_object(&pod.key(), pod.revision());
-    let met = async {
-        loop {
-            match watcher.next().await? {
-                WatchEvent::Added(now) | WatchEvent::Modified(now) if is_met(&now) => return Ok(now),
-                WatchEvent::Added(now) | WatchEvent::Modified(now) => check_active(&now, "wait for a container in")?,
-                WatchEvent::Deleted(_) => bail!("pod {name} was deleted"),
-                WatchEvent::Synced(_) | WatchEvent::Restarted => {}
-            }
+    loop {
+        match watcher.next().await? {
+            WatchEvent::Added(now) | WatchEvent::Modified(now) if is_met(&now) => return Ok(now),
+            WatchEvent::Added(now) | WatchEvent::Modified(now) => check_active(&now, "wait for a container in")?,
+            WatchEvent::Deleted(_) => bail!("pod {name} was deleted"),
+            WatchEvent::Synced(_) | WatchEvent::Restarted => {}
         }
-    };
-    let met = tokio::time::timeout(timeout, met).await.ok();
-    met.with_context(|| format!("timed out waiting for the condition: `sampan describe pod {name}` shows why"))?
+    }
 }

@@ -21,8 +21,13 @@ pub fn run(cluster: &Cluster) {
             &format!("echo $A; echo -n more; {rest}"),
         );
         assert_eq!((done.code, &*done.out), (3, "b=c\nmore"), "{done:?}");
+        // A slow start is reported, too.
+        let lines = done
+            .err
+            .split_inclusive('\n')
+            .filter(|line| !line.starts_with("Waiting: "));
         assert_eq!(
-            done.err,
+            String::from_iter(lines),
             format!("pod default/{name} terminated (Error)\npod \"{name}\" deleted\n")
         );
     }

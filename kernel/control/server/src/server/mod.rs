@@ -202,7 +202,7 @@ impl Server {
         } = port;
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let history = History::new(parts.replica.clone(), &parts.config.name, &parts.config.data);
-        let services = parts.services(parts.inspection(history.clone()));
+        let services = parts.services(parts.inspection(history.clone()), history.clone());
         let steps = parts.authentication(audit, services.objects.clone());
         let credentials = parts.certificate.credentials.clone();
         let lifecycle = parts.lifecycle.clone();

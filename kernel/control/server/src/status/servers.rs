@@ -1,6 +1,8 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
 use super::disk_usage;
-use crate::{backup::schedule::Snapshots, own_objects::cluster_object::Build, plugins::supervisor::Policies};
+use crate::{
+    backup::schedule::Snapshots, history::History, own_objects::cluster_object::Build, plugins::supervisor::Policies,
+};
 use sampan_api::{
     ApiError, Key, Reason,
     rpc::{self, StatusRequest, StatusResponse, StuckCause, cluster_client::ClusterClient},
@@ -28,6 +30,7 @@ pub struct ServerStatus {
     /// Version and feature level of this program.
     pub build: Build,
     pub snapshots: Option<Arc<Snapshots>>,
+    pub history: History,
     /// The server's data directory.
     pub data: PathBuf,
 }
@@ -98,6 +101,7 @@ impl ServerStatus {
             member.applied = Some(status.applied);
             member.snapshots = self.snapshots.as_deref().map(Snapshots::status);
             member.clock_ms = Some(clock::now_millis());
+            member.history_problem = self.history.problem().unwrap_or_default();
             member.disk = disk_usage::measure(&self.replica, &self.data).map(|disk| rpc::Disk {
                 state_bytes: status.state_bytes,
                 quota_bytes: status.quota_bytes,
@@ -170,6 +174,7 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
                     member.snapshots.clone_from(&reported.snapshots);
                     member.clock_ms = reported.clock_ms;
                     member.disk = reported.disk;
+                    member.history_problem.clone_from(&reported.history_problem);
                     member.stuck.clone_from(&reported.stuck);
                     member.stuck_cause = reported.stuck_cause;
                 }
@@ -187,6 +192,7 @@ mod tests {
         let member = |id| rpc::Member {
             id,
             applied: (id == own).then_some(applied),
+            history_problem: if id == own { server } else { "" }.to_owned(),
             lag: (leader == own).then_some(100 - id),
             ..rpc::Member::default()
         };
@@ -212,6 +218,7 @@ mod tests {
         let lags: Vec<_> = all.members.iter().map(|member| member.lag).collect();
         assert_eq!(lags, [Some(99), Some(98), Some(97)]);
         assert_eq!(all.members[2].away, "connection refused");
+        assert_eq!(all.members[0].history_problem, "s1");
     }
 
     #[test]

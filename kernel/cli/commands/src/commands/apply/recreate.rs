@@ -1,6 +1,6 @@
 //! `apply --force`: deletes an object and creates it again if an immutable field differs.
 use crate::commands::delete::{in_background, until_gone};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use sampan_api::{
     ApiError, Reason,
     rpc::{self, write_response::Outcome},
@@ -48,9 +48,13 @@ pub async fn recreate(doc: &Doc, options: WriteOptions, session: &Session) -> Re
     let stored = session.get(&doc.key()).await?;
     session.delete(in_background(&stored)).await?;
     let name = stored.full_name();
-    match tokio::time::timeout(DELETION_TIMEOUT, until_gone(&stored, session)).await {
+    match sampan_health::wait(&[stored.key()], DELETION_TIMEOUT, session, until_gone(&stored, session)).await {
         Ok(gone) => gone.with_context(|| format!("{name} is being deleted: apply it again once it is gone"))?,
-        Err(_) => bail!("{name} is still being deleted after {DELETION_TIMEOUT:?}: apply it again once it is gone"),
+        Err(late) => {
+            let message =
+                format!("{name} is still being deleted after {DELETION_TIMEOUT:?}: apply it again once it is gone");
+            return Err(late.error(message));
+        }
     }
     let error = match session.apply(&doc.value, options).await {
         Ok(written) => {

@@ -102,9 +102,12 @@ pub async fn run(args: RotateAuthorityArgs, global: &Global) -> Result<()> {
         if is_over || since.elapsed() > REPORT_DELAY {
             print!("{}", report(&progress.awaited, &mut reported));
         }
-        if is_over && let Some(rpc::Awaited { kind, name, .. }) = progress.awaited.first() {
+        if is_over && let Some(rpc::Awaited { kind, name, reason, .. }) = progress.awaited.first() {
             let whom = terminal::printable(&format!("{kind}/{name}"));
-            bail!("timed out waiting for {whom}: the rotation stays at this step, and the same command continues it");
+            let reason = terminal::printable(reason);
+            bail!(
+                "timed out waiting for {whom}: the rotation stays at this step, and the same command continues it\n  {whom}: {reason}"
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

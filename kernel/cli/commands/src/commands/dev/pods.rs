@@ -210,7 +210,9 @@ impl Pods {
             }
             Ok(())
         };
-        within(TIMEOUT, waiting).await.context("some pods do not end")?
+        let pods = Vec::from_iter(listed.objects.iter().map(Doc::key));
+        let waited = sampan_health::wait(&pods, TIMEOUT, &self.session, waiting).await;
+        waited.map_err(|late| late.error("some pods do not end"))?
     }
 }
 

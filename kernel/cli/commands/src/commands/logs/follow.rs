@@ -5,7 +5,7 @@ use anyhow::Result;
 use futures::{Stream, StreamExt, future::Either, stream::FuturesUnordered};
 use sampan_api::{
     rpc,
-    views::{ContainerStatus, ObjectMeta},
+    views::{ContainerStatus, ObjectMeta, Pod},
 };
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
@@ -96,6 +96,9 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
     args.check_concurrency(queue.running)?;
 
     let mut events = pin!(watch(selection.clone(), listed.revision, session).fuse());
+    let is_pending = |pod: &&Doc| Pod::new(&pod.value).status().phase() == "Pending";
+    let starting = Vec::from_iter(listed.objects.iter().filter(is_pending).map(Doc::key));
+    let mut causes = pin!(sampan_health::explain(&starting, session, std::future::pending::<()>()));
     let limit = args.max_log_requests();
     let prefix = args.prefix || args.is_search();
     let mut reading = FuturesUnordered::new();
@@ -115,6 +118,7 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
             Some(ended) = reading.next() => Either::Left(ended),
             event = events.next(), if !events.is_done() => Either::Right(event),
             ended = pods.ended(&selection, session), if is_idle && !waits && !events.is_done() => break ended?,
+            () = &mut causes, if is_idle && !events.is_done() => continue,
             else => break,
         };
 

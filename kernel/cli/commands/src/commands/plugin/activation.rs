@@ -1,5 +1,5 @@
 //! Waits until the servers or nodes use an activated plugin. Until then, the previous plugin makes the decisions.
-use crate::{object_names::some_of, time_limit::within};
+use crate::object_names::some_of;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{
@@ -48,16 +48,16 @@ impl ActivationArgs {
             until_nodes_switch(&latest, session, &mut pending).await?;
             Ok(latest)
         };
-        let waited = within(self.timeout, waiting).await;
+        let waited = sampan_health::wait(&[plugin.key()], self.timeout, session, waiting).await;
         spinner.finish_and_clear();
         match waited {
             Ok(result) => result,
-            Err(_) => bail!(
+            Err(late) => Err(late.error(format!(
                 "timed out after {:?}: {} is active, but {pending} do not use it yet (sampan plugin describe {})",
                 self.timeout,
                 plugin.full_name(),
                 plugin.name()
-            ),
+            ))),
         }
     }
 }

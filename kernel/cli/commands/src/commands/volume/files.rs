@@ -16,7 +16,7 @@ use std::{
     fs::File,
     io::{self, IsTerminal, Read, Write},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -263,7 +263,6 @@ fn read_chunk(input: &mut impl Read) -> io::Result<Vec<u8>> {
 /// Waits until a claim is bound. One that waits for its first pod gets a node as if the scheduler had chosen it.
 async fn bind(args: &ClaimArgs, session: &Session) -> Result<()> {
     let key = claim_key(&args.claim, session);
-    let began = Instant::now();
     let is_pending = |claim: &Doc| PersistentVolumeClaim::new(&claim.value).status().phase() == "Pending";
 
     let mut claim = session.get(&key).await?;
@@ -286,14 +285,18 @@ async fn bind(args: &ClaimArgs, session: &Session) -> Result<()> {
         session.merge(&key, &patch, 0).await?;
     }
 
-    while is_pending(&claim) {
-        ensure!(
-            began.elapsed() < BIND_TIMEOUT,
+    let binding = async {
+        while is_pending(&claim) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            claim = session.get(&key).await?;
+        }
+        anyhow::Ok(())
+    };
+    let bound = sampan_health::wait(std::slice::from_ref(&key), BIND_TIMEOUT, session, binding).await;
+    bound.map_err(|late| {
+        late.error(format!(
             "the claim {0} gets no volume: see `sampan describe pvc {0}`",
             key.name
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
-        claim = session.get(&key).await?;
-    }
-    Ok(())
+        ))
+    })?
 }

@@ -65,7 +65,9 @@ pub async fn run(args: &MoveArgs, session: &Session) -> Result<()> {
 
     // The message of an earlier move may still be there.
     let shown = written.object.as_ref().map_or("", message_of).to_owned();
-    follow(&claim, &key, target, shown, args, session).await
+    let source = written.object.as_ref().map_or("", node_of);
+    let nodes = [source, target].map(|node| Key::new("nodes", "", node));
+    sampan_health::explain(&nodes, session, follow(&claim, &key, target, shown, args, session)).await
 }
 
 /// Waits until a claim's volume is on a node, and prints each message that differs from the one `shown` before.

@@ -24,6 +24,12 @@ static CONTROLLER: EmbeddedController = EmbeddedController {
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Runs a wait for the controller's work on an object, and says what keeps either from going on.
+pub async fn explain<T>(object: &Doc, session: &Session, waiting: impl Future<Output = T>) -> T {
+    let plugin = Key::new(sampan_api::plugin::RESOURCE, "", backup_model::PLUGIN);
+    sampan_health::explain(&[object.key(), plugin], session, waiting).await
+}
+
 /// Returns the manifests of the kinds. Reading them also makes the kinds known to this process.
 fn definitions() -> Result<Vec<Manifest>> {
     let mut manifests = Vec::new();

@@ -159,7 +159,7 @@ pub async fn backups(source: &SourceClaim, access: &Access, session: &Session) -
     manifest[SPEC][JobSpec::TTL_SECONDS_AFTER_FINISHED] = JOB_SECONDS.into();
 
     let job = controller::create_with_secret(&manifest, secret.as_ref(), session).await?;
-    let output = output(&job, session).await;
+    let output = sampan_health::explain(&[job.key()], session, output(&job, session)).await;
     session.delete(in_background(&job)).await?;
     let output = output.with_context(|| format!("cannot read the backups in {}/{}", repository.url, source.path()))?;
 
@@ -249,7 +249,6 @@ async fn output(job: &Doc, session: &Session) -> Result<String> {
             (State::Waiting(cause), _) if cause.contains("Image") || cause.starts_with("CreateContainer") => {
                 bail!("restic's pod does not start: {cause}")
             }
-            (State::Waiting(cause), _) if cause.starts_with("Unschedulable") => waiting.pause(&cause).await,
             _ => waiting.pause("").await,
         }
     };

@@ -65,7 +65,8 @@ pub async fn run(args: &NowArgs, session: &Session) -> Result<()> {
 pub async fn follow_all(schedules: &[Doc], session: &Session) -> Result<()> {
     let mut errors = ErrorTracker::default();
     for written in schedules {
-        errors.note(async { report(&wait(written, session).await?, session).await }.await);
+        let ended = controller::explain(written, session, wait(written, session));
+        errors.note(async { report(&ended.await?, session).await }.await);
     }
     errors.finish()
 }

@@ -415,23 +415,25 @@ fn template_of(claim: PersistentVolumeClaim<'_>) -> Value {
     })
 }
 
+async fn until_ended(restore: &Doc, session: &Session) -> Result<Doc> {
+    let mut waiting = Waiting::new("the restore goes on if you interrupt this command");
+    loop {
+        let current = session.get(&restore.key()).await?;
+        if has_ended(&current) {
+            return Ok(current);
+        }
+        waiting
+            .pause(VolumeRestore::new(&current.value).status().message())
+            .await;
+    }
+}
+
 pub(super) async fn follow(restore: &Doc, args: &RestoreArgs, session: &Session) -> Result<()> {
     if args.no_wait {
         return Ok(());
     }
 
-    let mut waiting = Waiting::new("the restore goes on if you interrupt this command");
-    let ended = loop {
-        let current = session.get(&restore.key()).await?;
-        if has_ended(&current) {
-            break current;
-        }
-        waiting
-            .pause(VolumeRestore::new(&current.value).status().message())
-            .await;
-    };
-    drop(waiting);
-
+    let ended = controller::explain(restore, session, until_ended(restore, session)).await?;
     let name = ended.name();
     let status = VolumeRestore::new(&ended.value).status();
     let message = terminal::printable(status.message());
