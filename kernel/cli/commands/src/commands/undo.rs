@@ -145,7 +145,7 @@ fn show(response: &UndoResponse, key: &Key, is_plan: bool, namespace: &str) {
     }
 
     let does_something = |step: &UndoStep| matches!(step.outcome(), Outcome::Restored | Outcome::Reverted);
-    if !response.steps.iter().any(does_something) {
+    if is_complete(response) && !response.steps.iter().any(does_something) {
         terminal::note("It is undone already. To take back another record of `sampan history`, name it with --to.");
     }
     if let Some(report) = &response.report {

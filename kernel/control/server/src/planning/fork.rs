@@ -42,13 +42,14 @@ pub struct ForkedServer {
 }
 
 impl Blueprint {
-    /// Forks a state. It must be called on a thread of the runtime that may block.
-    pub fn fork(&self, store: &Store, budget: &Budget) -> Result<ForkedServer, ApiError> {
+    /// Forks a state. It must be called on a thread of the runtime that may block. Unless the fork `runs_loops`, its controllers do
+    /// not find out what they have read, which costs a call for each of their objects.
+    pub fn fork(&self, store: &Store, budget: &Budget, runs_loops: bool) -> Result<ForkedServer, ApiError> {
         let fork = self.replica.fork(store.clone())?;
         let replica = || fork.replica.clone();
         let (recorder, events) = EventRecorder::unwritten("control-plane");
 
-        let has_time = || budget.check(0).is_ok();
+        let has_time = || runs_loops && budget.check(0).is_ok();
         let budget = budget.clone();
         let controllers = Arc::new(self.controllers.fork(Box::new(move || budget.clone().spent().boxed())));
         let policies = self

@@ -76,11 +76,12 @@ impl Planning {
         write: impl for<'a> FnOnce(&'a Writer) -> BoxFuture<'a, Result<T, ApiError>> + Send + 'static,
     ) -> Result<(T, Option<rpc::PlanReport>), ApiError> {
         let work = move |blueprint: &Blueprint, store: &Store, budget: &Budget| {
+            if !has_effects {
+                let server = blueprint.fork(store, budget, false)?;
+                return Ok((budget.block_on(write(&server.writer))?, None));
+            }
             let mut simulation = Simulation::start(blueprint, store, budget)?;
             let written = budget.block_on(write(&simulation.server.writer))?;
-            if !has_effects {
-                return Ok((written, None));
-            }
             // The run checks the budget again.
             let _ = simulation.follow();
             Ok((

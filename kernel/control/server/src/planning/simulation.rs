@@ -50,7 +50,7 @@ pub struct Simulation<'a> {
 impl<'a> Simulation<'a> {
     pub fn start(blueprint: &Blueprint, store: &Store, budget: &'a Budget) -> Result<Self, ApiError> {
         Ok(Simulation {
-            server: blueprint.fork(store, budget)?,
+            server: blueprint.fork(store, budget, true)?,
             trace: Trace::new(store.snapshot()),
             nodes: IdealNodes::default(),
             steps: Steps::default(),
