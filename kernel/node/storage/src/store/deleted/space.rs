@@ -39,7 +39,7 @@ impl Store {
     /// Returns the bytes that can be written before the node needs the space of deleted volumes; `None` if it needs that now.
     pub fn headroom(&self) -> Option<u64> {
         let (data, thresholds) = &self.deleted.eviction;
-        let least = Some(*thresholds).filter(|_| self.shares_disk_with(data));
+        let least = self.shares_disk_with(data).then_some(*thresholds);
         statvfs(&self.root).map_or(Some(u64::MAX), |disk| headroom(&disk, least.unwrap_or_default()))
     }
 
