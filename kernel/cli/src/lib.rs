@@ -4,6 +4,10 @@ mod binary;
 mod cli;
 mod command_line;
 mod demo;
+#[cfg(test)]
+mod help_tests;
+#[cfg(test)]
+mod reference_tests;
 mod wasm;
 
 pub use command_line::main;

@@ -1,4 +1,5 @@
 //! Small tools for any test. The crate `harness` has the tools that start processes.
+pub mod generated;
 pub mod manifests;
 pub mod ports;
 pub mod programs;

@@ -7,6 +7,7 @@ pub mod json_paths;
 mod layers;
 pub mod manual;
 mod pod_fields;
+pub mod reference;
 mod test_programs;
 
 pub use circles::all_circles;

@@ -2,8 +2,11 @@
 //! something.
 #![allow(clippy::expect_used)] // A panic here is the test failing.
 
-use std::process::Command;
-use tidy::{json_paths, manual};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+use tidy::{json_paths, manual, reference};
 
 fn none(rule: &str, found: Vec<String>) {
     assert!(found.is_empty(), "{rule}:\n  {}", found.join("\n  "));
@@ -342,4 +345,26 @@ fn the_checks_find_violations() {
     let up = serde_json::json!({"packages": [{"name": "sampan-api", "manifest_path": "/x/kernel/api/Cargo.toml",
         "dependencies": [{"name": "sampan-state", "path": "/x", "kind": null}]}]});
     assert_eq!(tidy::forbidden_imports(&up).len(), 1);
+}
+
+fn check_page(name: &str, generate: fn(&Path, &[(PathBuf, String)]) -> reference::Page) {
+    let root = tidy::root();
+    let page = generate(&root, &tidy::texts(&root));
+    test_support::generated::page(name, "-p tidy reference", &page.text);
+    none("the reference cannot describe these", page.faults);
+}
+
+#[test]
+fn the_reference_has_the_metrics() {
+    check_page("metrics.md", reference::metrics);
+}
+
+#[test]
+fn the_reference_has_the_annotations() {
+    check_page("annotations.md", reference::annotations);
+}
+
+#[test]
+fn the_reference_has_the_problems() {
+    check_page("problems.md", reference::problems);
 }

@@ -4,6 +4,7 @@ use crate::{
     cli::{self, Cli, Command},
     client::Client,
     commands::{diff, unsupported},
+    help,
 };
 use anyhow::{Context, Result};
 use clap::{
@@ -58,9 +59,19 @@ pub fn matches(args: &mut Vec<OsString>, binary: &dyn Binary) -> Result<ArgMatch
         match switch(args, &error) {
             Some((at, flag, true)) => args[at] = flag.into(),
             Some((at, _, false)) => drop(args.remove(at)),
+            // The groups take time to render, so only the help pays for them.
+            None if is_help(&error) => return help::grouped(binary.command()).try_get_matches_from(&*args),
             None => return Err(error),
         }
     }
+}
+
+fn is_help(error: &clap::Error) -> bool {
+    [
+        ErrorKind::DisplayHelp,
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+    ]
+    .contains(&error.kind())
 }
 
 /// Returns the position of a flag that clap refused because of its value, the flag without it, and the value.

@@ -13,6 +13,7 @@ pub mod commands;
 mod dockerfile;
 mod embedded_controller;
 mod federation;
+pub mod help;
 mod import;
 mod kube_api;
 mod object_names;

@@ -1,5 +1,6 @@
 //! Logs, exec, attach, port-forward and proxy through kubectl, with real containers.
 mod kubelet;
+mod metrics_reference;
 mod proxy;
 mod websockets;
 mod withdrawal;

@@ -40,7 +40,7 @@ const EXAMPLES: &str = "Examples:
   sudo sampan up --server 10.0.0.9:7443       # on a node whose server has a new address
   sudo sampan up --force-new-cluster          # all other servers are lost: continue with this one";
 
-// Each heading is a section of the help, and of `docs/reference/cli.md`.
+// Each heading is a section of the help, and of `docs/reference/settings.md`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, groups = marks::groups())]
 pub struct UpArgs {
@@ -217,9 +217,6 @@ impl UpArgs {
 }
 
 #[cfg(test)]
-mod reference_tests;
-
-#[cfg(test)]
 mod tests {
     use super::*;
     use clap::FromArgMatches;
@@ -249,6 +246,19 @@ mod tests {
         command.build();
         for group in command.get_groups() {
             assert!(group.clone().is_multiple(), "{} is no mark", group.get_id());
+        }
+    }
+
+    #[test]
+    fn the_fields_of_the_flags_have_different_names() {
+        let command = UpArgs::augment_args(Command::default());
+        let mut flags = BTreeMap::new();
+        for flag in command.get_arguments() {
+            let name = flag.get_id();
+            if let Some(other) = flags.insert(name, flag.get_long()) {
+                let both = [other, flag.get_long()].map(Option::unwrap_or_default);
+                panic!("the flags {both:?} both have the field `{name}`, so clap takes them for one: rename a field");
+            }
         }
     }
 

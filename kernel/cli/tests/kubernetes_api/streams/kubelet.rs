@@ -1,4 +1,5 @@
 //! The kubelet's API of a node: its pages through the node proxy, and the rights at its own port.
+use super::metrics_reference;
 use crate::kubernetes_api::clients::{Clients, send};
 use harness::test_server::TIMEOUT;
 use serde_json::json;
@@ -19,6 +20,10 @@ pub fn check(clients: &Clients) {
         let page = clients.get(&path).body;
         let lacks_help = |line: &&str| line.starts_with("# HELP") && line.split_whitespace().count() < 4;
         assert_eq!(page.lines().find(lacks_help), None);
+        metrics_reference::check(&page);
+    }
+    for path in ["cadvisor", "resource", "probes", "slis"] {
+        metrics_reference::check(&clients.get(&format!("{PROXY}/metrics/{path}")).body);
     }
     for name in [format!("n1:{port}"), "https:n1:".to_owned()] {
         assert_eq!(clients.get(&format!("/api/v1/nodes/{name}/proxy/healthz")).body, "ok");

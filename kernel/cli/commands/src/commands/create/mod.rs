@@ -67,6 +67,7 @@ enum CreateCommand {
     #[command(visible_alias = "cm")]
     Configmap(DataArgs),
     /// Create a secret using a specified subcommand
+    #[command(after_help = "Example:\n  sampan create secret generic login --from-literal=user=anna")]
     Secret(SecretArgs),
     /// Create a job with the specified name
     Job(JobArgs),
@@ -78,6 +79,7 @@ enum CreateCommand {
     Quota(QuotaArgs),
     /// Create a service using a specified subcommand
     #[command(visible_alias = "svc")]
+    #[command(after_help = "Example:\n  sampan create service clusterip web --tcp=80:8080")]
     Service(ServiceArgs),
     /// Create an ingress with the specified name
     #[command(visible_alias = "ing")]

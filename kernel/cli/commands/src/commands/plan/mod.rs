@@ -21,7 +21,8 @@ const EXAMPLES: &str = "Examples:
   sampan plan --lose-node n2
   sampan plan --lose-node n2,n3 -o json
 
-To plan a change, add --plan to apply, delete, scale, drain, cordon, uncordon, undo or plugin activate.
+To plan a change, add --plan to apply, delete, scale, drain, cordon, uncordon, undo
+or plugin activate.
 The exit code is 0 without harm, 2 with harm, and 1 after an error.";
 
 /// The help of `--plan`.
