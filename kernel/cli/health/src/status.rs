@@ -1,6 +1,7 @@
 //! The problem that an object's own status shows.
 mod custom;
 mod pod;
+pub mod trial;
 mod workload;
 
 pub use pod::last_line;

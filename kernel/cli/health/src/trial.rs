@@ -1,8 +1,9 @@
-//! The problem of a release that has failed its trial, with the request and the log line that only the leader knows.
-use super::{Problem, Report};
+//! Reads the evidence against a stopped release: the failed request and the log line, which only the leader knows.
+pub use super::status::trial::request;
+
+use super::Report;
 use futures::future::join_all;
 use sampan_api::rpc;
-use sampan_manifests::doc::Doc;
 use sampan_session::Session;
 use std::time::Duration;
 
@@ -11,20 +12,6 @@ const MAX_TRIALS: usize = 20;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// - Problem of workloads: The release of a Deployment has failed its trial. See docs/reference/rollouts.md.
-pub(super) fn problem(doc: &Doc) -> Option<Problem> {
-    let mut problem = Problem::with_status(doc, &[rollout_model::CONDITION], "False")?;
-    problem.trial = Some(Box::new(request(doc)));
-    Some(problem)
-}
-
-/// Returns the request for the trial of a Deployment.
-pub fn request(deployment: &Doc) -> rpc::GetTrialRequest {
-    rpc::GetTrialRequest {
-        namespace: deployment.namespace().to_owned(),
-        deployment: deployment.name().to_owned(),
-    }
-}
-
 /// Returns a sentence for the failed request and one for the log line, as far as the leader has them and the user may see them.
 pub async fn evidence(request: &rpc::GetTrialRequest, session: &Session) -> Vec<String> {
     let mut client = session.rollouts();

@@ -1,5 +1,6 @@
 //! The problems of the objects that make pods.
-use crate::{Problem, Severity, UNAVAILABLE, trial};
+use super::trial;
+use crate::{Problem, Severity, UNAVAILABLE};
 use sampan_api::{
     json::FieldValue,
     views::{
