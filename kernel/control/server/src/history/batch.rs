@@ -1,5 +1,5 @@
 //! Encodes changes as the records of a batch. It reuses one record, so that a change takes no memory of its own.
-use super::{kept, record};
+use super::{record, retention};
 use prost::Message;
 use sampan_api::rpc::{HistoryBatch, HistoryRecord, KeptObject, Origin, Period};
 use sampan_state::Event;
@@ -48,12 +48,12 @@ impl Batch {
     /// Adds the whole object of the record in `single` if an undo may need it.
     fn keep(&mut self, event: &Event) {
         let record = &mut self.single.records[0];
-        let previous = kept::previous(event, record.action(), self.is_encrypted);
+        let previous = retention::previous(event, record.action(), self.is_encrypted);
         record.kept = previous.is_some();
         record.owners.clear();
         let Some(previous) = previous else { return };
 
-        let (batch, after) = if kept::is_deletion(record) {
+        let (batch, after) = if retention::is_deletion(record) {
             let owners = previous.metadata.owner_references.iter();
             record.owners.extend(owners.map(|owner| owner.uid.clone()));
             (&mut self.deleted, Vec::new())

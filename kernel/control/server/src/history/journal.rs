@@ -2,7 +2,7 @@
 use super::{
     batch::Batch,
     folder::{FILE_PERIOD_MS, Files, Folder},
-    kept::LIFETIME_MS,
+    retention::LIFETIME_MS,
 };
 use sampan_api::{
     Revision,
@@ -21,7 +21,7 @@ const DELETED_BYTES: u64 = 128 << 20;
 pub const MIN_FREE_BYTES: u64 = 128 << 20;
 
 /// If the log has found no room for this long, the journal removes files until the disk has that much.
-const LOG_PATIENCE_MS: u64 = 30_000;
+const LOG_TIMEOUT_MS: u64 = 30_000;
 const LOG_ROOM_BYTES: u64 = 16 << 20;
 
 /// The log grows in steps of megabytes, so less than this is of no use to it.
@@ -108,7 +108,7 @@ impl Journal {
 
         let has_room = (self.free_bytes)(&self.records.dir)? >= MIN_FREE_BYTES;
         self.stuck_ms = (now.is_log_stuck && !has_room).then(|| self.stuck_ms.unwrap_or(now.now_ms));
-        if self.stuck_ms.is_some_and(|since| now.now_ms >= since + LOG_PATIENCE_MS) {
+        if self.stuck_ms.is_some_and(|since| now.now_ms >= since + LOG_TIMEOUT_MS) {
             self.give_way()?;
         }
 

@@ -8,9 +8,9 @@
 mod batch;
 mod folder;
 mod journal;
-pub mod kept;
 mod namespaces;
 mod record;
+pub mod retention;
 mod search;
 mod segment;
 
@@ -181,7 +181,7 @@ impl History {
     /// `Internal` if the search has panicked.
     pub async fn objects(&self, records: &[&HistoryRecord]) -> Result<HashMap<String, KeptObject>, ApiError> {
         let now_ms = self.replica.now_millis();
-        let fresh = records.iter().filter(|record| !kept::has_expired(record, now_ms));
+        let fresh = records.iter().filter(|record| !retention::has_expired(record, now_ms));
         let Some(&first) = fresh.clone().min_by_key(|record| record.time_ms) else {
             return Ok(HashMap::new());
         };

@@ -1,5 +1,5 @@
 //! Searches the records of the journal, the newest first.
-use super::{folder::Files, kept, namespaces::Tenancies};
+use super::{folder::Files, namespaces::Tenancies, retention};
 use sampan_api::{
     Key,
     rpc::{HistoryRecord, HistoryResponse, Period, history_request::About},
@@ -82,7 +82,7 @@ impl Query<'_> {
             About::Plugin(name) => record.origin.as_ref().is_some_and(|origin| origin.plugin == *name),
             About::DeletedIn(namespace) => {
                 let is_within = |key: &sampan_api::rpc::Key| namespace.is_empty() || key.namespace == *namespace;
-                kept::is_deletion(record) && record.kept && record.key.as_ref().is_some_and(is_within)
+                retention::is_deletion(record) && record.kept && record.key.as_ref().is_some_and(is_within)
             }
         }
     }
@@ -102,7 +102,7 @@ impl Query<'_> {
                     return;
                 }
             }
-            entry.record.kept &= !kept::has_expired(&entry.record, self.now_ms);
+            entry.record.kept &= !retention::has_expired(&entry.record, self.now_ms);
             has_more = records.len() == self.limit;
             records.extend((!has_more).then_some(entry.record));
         };

@@ -6,7 +6,7 @@ use super::{
     volumes::{self, Volume},
 };
 use crate::{
-    history::{Entry, kept},
+    history::{Entry, retention},
     node_clients::NodeClients,
 };
 use sampan_api::{
@@ -175,7 +175,7 @@ impl Sources<'_> {
 
         match live {
             Some(live) if live.metadata.uid == *old_uid => Err(refused(waits_for(key, &live))),
-            Some(live) if !kept::is_bare_account(key, &live) => {
+            Some(live) if !retention::is_bare_account(key, &live) => {
                 Err(refused("another object has its name now: delete that first"))
             }
             _ => Ok(()),

@@ -14,7 +14,7 @@ mod selection;
 mod volumes;
 
 use crate::{
-    history::{Entry, Excerpt, History, kept},
+    history::{Entry, Excerpt, History, retention},
     node_clients::NodeClients,
     planning::Planning,
 };
@@ -134,7 +134,7 @@ impl Undo {
             authorization::check(who, Verb::Get, &target.guarded_key(), &state)?;
 
             let mut awaited = Vec::new();
-            if kept::is_deletion(&target.record) {
+            if retention::is_deletion(&target.record) {
                 awaited = Cascade::of(&excerpt, target).under_way(&state);
             }
             if awaited.is_empty() || Instant::now() >= deadline {
@@ -162,7 +162,7 @@ impl Undo {
         state: &Snapshot,
     ) -> Result<Work, ApiError> {
         let successors = Successors::of(excerpt);
-        if !kept::is_deletion(&target.record) {
+        if !retention::is_deletion(&target.record) {
             let mut objects = self.history.objects(&[&target.record]).await?;
             let object = objects.remove(&target.record.uid);
             let object = object.ok_or_else(|| no_longer_kept(target, excerpt))?;

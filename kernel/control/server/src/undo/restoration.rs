@@ -9,7 +9,7 @@ use super::{
     members::{Member, cannot_restore},
     selection::{NAMESPACES, Successors},
 };
-use crate::history::kept;
+use crate::history::retention;
 use futures::future::join_all;
 use sampan_api::{
     ApiError, Key, Object, OwnerReference, Reason, definition, kinds,
@@ -202,11 +202,14 @@ async fn create(member: &Member, successors: &Successors, author: &Author<'_>) -
     }
 
     let created = author.create(&object).await;
-    let live = author.state().get(key).filter(|live| kept::is_bare_account(key, live));
+    let live = author
+        .state()
+        .get(key)
+        .filter(|live| retention::is_bare_account(key, live));
     let uid = match (created, live) {
         // The servers give each namespace this account at once.
         (Err(error), Some(live)) if error.reason == Reason::AlreadyExists => {
-            let edit = |stored: &Object| Ok(kept::is_bare_account(key, stored).then(|| object.clone()));
+            let edit = |stored: &Object| Ok(retention::is_bare_account(key, stored).then(|| object.clone()));
             if !author.change(key, &live.metadata.uid, &edit).await? {
                 return Err(error);
             }

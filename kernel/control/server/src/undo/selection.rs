@@ -1,6 +1,6 @@
 //! Finds in the journal the record to take back, and the deletions that a deletion has taken along.
 use super::author::conflict;
-use crate::history::{Entry, Excerpt, kept};
+use crate::history::{Entry, Excerpt, retention};
 use sampan_api::{
     ApiError, Key, Reason, Revision, definition,
     rpc::{self, HistoryRecord, history_record::Action},
@@ -31,7 +31,7 @@ pub fn relevant_to(key: &Key) -> impl Fn(&HistoryRecord) -> bool + Send + use<> 
     move |record: &HistoryRecord| {
         let Some(key) = &record.key else { return false };
         let is_near = named.namespace.is_empty() || key.namespace.is_empty() || key.namespace == named.namespace;
-        let is_deletion = kept::is_deletion(record) && (record.kept || is_container(&key.resource));
+        let is_deletion = retention::is_deletion(record) && (record.kept || is_container(&key.resource));
         *key == named || is_near && (is_deletion || restores(record).is_some())
     }
 }
@@ -49,7 +49,10 @@ pub fn target<'a>(excerpt: &'a Excerpt, key: &Key, revision: Revision) -> Result
     let own = Vec::from_iter(excerpt.entries.iter().filter(|entry| entry.key == *key));
     let numbered = |revision: Revision| own.iter().copied().find(|entry| entry.record.revision == revision);
     let deletion_of = |uid: &str| {
-        let mut deletions = own.iter().copied().filter(|entry| kept::is_deletion(&entry.record));
+        let mut deletions = own
+            .iter()
+            .copied()
+            .filter(|entry| retention::is_deletion(&entry.record));
         deletions.find(|entry| entry.record.uid == uid)
     };
     let latest = |entry: &&'a Entry| {
@@ -59,12 +62,14 @@ pub fn target<'a>(excerpt: &'a Excerpt, key: &Key, revision: Revision) -> Result
             (Some(deletion), _) => Some(deletion),
             (None, Some(uid)) => deletion_of(uid).or(Some(*entry)),
             _ if undoes != 0 => numbered(undoes),
-            _ => (record.action() == Action::Created || kept::is_by_user(record.origin.as_ref())).then_some(*entry),
+            _ => {
+                (record.action() == Action::Created || retention::is_by_user(record.origin.as_ref())).then_some(*entry)
+            }
         }
     };
 
     let found = match numbered(revision) {
-        Some(entry) if kept::is_deletion(&entry.record) => deletion_of(&entry.record.uid),
+        Some(entry) if retention::is_deletion(&entry.record) => deletion_of(&entry.record.uid),
         None if revision == 0 => own.iter().rev().find_map(latest),
         found => found,
     };
@@ -84,9 +89,9 @@ pub fn target<'a>(excerpt: &'a Excerpt, key: &Key, revision: Revision) -> Result
 fn why_not(entry: &Entry, own: &[&Entry]) -> Option<String> {
     let Entry { key, record, .. } = entry;
     let revision = record.revision;
-    let is_deletion = kept::is_deletion(record);
+    let is_deletion = retention::is_deletion(record);
     let mut earlier = own.iter().rev().map(|entry| &entry.record);
-    let earlier = earlier.find(|other| other.revision < revision && kept::is_deletion(other));
+    let earlier = earlier.find(|other| other.revision < revision && retention::is_deletion(other));
 
     Some(match (record.action(), earlier) {
         (Action::Created, Some(deletion)) => format!(
@@ -162,7 +167,7 @@ impl<'a> Cascade<'a> {
                 |container: &(&str, &str)| containers.get(container).is_some_and(|end| record.revision <= *end);
             let is_taken =
                 around.iter().any(is_within) || record.owners.iter().any(|owner| uids.contains(owner.as_str()));
-            if record.kept && kept::is_deletion(record) && is_taken && uids.insert(record.uid.as_str()) {
+            if record.kept && retention::is_deletion(record) && is_taken && uids.insert(record.uid.as_str()) {
                 members.push(entry);
             }
 
@@ -179,7 +184,7 @@ impl<'a> Cascade<'a> {
 
         let has_claims = members.iter().any(|entry| entry.key.resource == storage::CLAIMS);
         let is_volume = |entry: &&Entry| {
-            entry.key.resource == storage::VOLUMES && entry.record.kept && kept::is_deletion(&entry.record)
+            entry.key.resource == storage::VOLUMES && entry.record.kept && retention::is_deletion(&entry.record)
         };
         Cascade {
             volumes: excerpt
@@ -199,7 +204,7 @@ impl<'a> Cascade<'a> {
             let live = state.get(key).filter(|live| live.metadata.uid == record.uid);
             left.extend(live.map(|live| (key.clone(), live)));
             let dependents = state.owned_by(&record.uid).into_iter();
-            left.extend(dependents.filter(|(key, object)| !kept::is_derived(key, object)));
+            left.extend(dependents.filter(|(key, object)| !retention::is_derived(key, object)));
         }
 
         let claims = self

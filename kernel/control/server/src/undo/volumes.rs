@@ -2,7 +2,7 @@
 //! another's data.
 use super::author::conflict;
 use crate::{
-    history::{Entry, kept},
+    history::{Entry, retention},
     node_clients::NodeClients,
     volumes::deleted,
 };
@@ -92,7 +92,8 @@ impl<'a> Deleted<'a> {
         let found = self.0.get(&claim.metadata.uid).filter(|(entry, _)| entry.key == key);
         let (entry, volume) = found.ok_or_else(|| format!("its volume {name} is no longer kept"))?;
         let creation = Action::Resource(ResourceAction::on("create", &key));
-        if kept::is_by_user(entry.record.origin.as_ref()) && !authorization::decide(who, &creation, state).is_allowed()
+        if retention::is_by_user(entry.record.origin.as_ref())
+            && !authorization::decide(who, &creation, state).is_allowed()
         {
             return Err(format!(
                 "its volume {name} was deleted separately, and you may not create PersistentVolumes"

@@ -187,10 +187,10 @@ fn a_full_disk_pauses_the_journal_and_it_catches_up_when_there_is_room() {
 #[test]
 fn the_journal_gives_way_only_to_a_log_that_stays_stuck_and_gains_from_it() {
     for (is_log_stuck, waited_ms, useful_bytes, stays) in [
-        (false, LOG_PATIENCE_MS, 1, true),
-        (true, LOG_PATIENCE_MS - 1, 1, true),
-        (true, LOG_PATIENCE_MS, USEFUL_BYTES, true),
-        (true, LOG_PATIENCE_MS, 1, false),
+        (false, LOG_TIMEOUT_MS, 1, true),
+        (true, LOG_TIMEOUT_MS - 1, 1, true),
+        (true, LOG_TIMEOUT_MS, USEFUL_BYTES, true),
+        (true, LOG_TIMEOUT_MS, 1, false),
     ] {
         let mut fixture = Fixture::new();
         let mut journal = fixture.journal();
