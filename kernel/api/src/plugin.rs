@@ -16,7 +16,7 @@ pub const RESOURCE: &str = "plugins.sampan.dev";
 /// The default slot of schedulers, and the default scheduler of pods.
 pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
 
-/// Annotation of a scheduler. With the value `true`, it is not rolled back for leaving pods waiting.
+/// With this annotation set to `true` on its Plugin, a scheduler is not rolled back for leaving pods waiting.
 pub const HOLDS_PODS: &str = "sampan.dev/holds-pods";
 
 /// The export of ingress plugins with the contract 0.2.

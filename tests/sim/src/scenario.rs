@@ -1,4 +1,4 @@
-//! Rare situations that once revealed a bug. A run counts them, so that a test can check that its seed still reaches one.
+//! Rare situations that are easy to get wrong. A run counts them, so that a test can check that its seed still reaches one.
 use clap::ValueEnum;
 use std::fmt;
 

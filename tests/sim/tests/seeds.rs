@@ -1,4 +1,4 @@
-//! Runs a fixed budget of seeds and seeds that once failed, and checks that runs are deterministic.
+//! Runs a fixed budget of seeds and seeds that reach rare situations, and checks that runs are deterministic.
 use sim::{Options, Scenario, Summary, run};
 
 /// Number of seeds in the budget, which take about twenty seconds on one core.
@@ -40,13 +40,13 @@ fn removing_the_last_voter_is_survived() {
     assert_met(Scenario::NoVoterLeft, &[1, 26]);
 }
 
-/// Raft panicked when a leader had applied its own removal and was then told that its last entries were on disk.
+/// Raft panics if a leader has applied its own removal and is then told that its last entries are on disk.
 #[test]
 fn a_removed_leader_can_persist_its_last_entries() {
     assert_met(Scenario::RemovedLeaderPersists, &[241]);
 }
 
-/// Raft let a removed leader continue: it accepted no proposals, and its heartbeats kept the others from an election.
+/// Raft would let a removed leader continue: it would accept no proposals, and its heartbeats would prevent an election.
 #[test]
 fn a_removed_leader_steps_down() {
     assert_met(Scenario::RemovedLeaderStepsDown, &[43, 58]);

@@ -149,7 +149,7 @@ fn service(doc: &Doc) -> Option<Problem> {
 }
 
 /// - Problem of storage: The volume of a claim is `Lost`, cannot be expanded, or cannot be modified (`Infeasible`).
-/// - Problem of storage: A claim gets no volume, although it is not waiting for its first pod (`WaitForFirstConsumer`).
+/// - Problem of storage: A claim stays `Pending`. One that waits for its first pod (`WaitForFirstConsumer`) is no problem.
 fn claim(doc: &Doc) -> Option<Problem> {
     let status = PersistentVolumeClaim::new(&doc.value).status();
     let errors = ["ControllerResizeError", "NodeResizeError", "ModifyVolumeError"];

@@ -1,4 +1,4 @@
-//! Tests of the table of fields in `docs/reference/wasm-pods.md` with components. `wasm_pods` has those of the root directory.
+//! Tests of the table of fields in `docs/reference/wasm.md` with components. `wasm_pods` has those of the root directory.
 use crate::single_node::{
     http_applications::{ready, request},
     volumes::{apply, until},

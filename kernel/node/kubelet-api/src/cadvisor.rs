@@ -36,9 +36,9 @@ type Metric = (&'static str, &'static str, &'static str, fn(&Row) -> Option<u64>
 const METRICS: &[Metric] = &[
     (COUNTER, "container_cpu_cfs_periods_total", "Periods in which a container with a limit has run.",
         |row| Some(row.throttling?.periods), 1.0),
-    (COUNTER, "container_cpu_cfs_throttled_periods_total", "Periods in which it has reached its limit.",
+    (COUNTER, "container_cpu_cfs_throttled_periods_total", "Periods in which a container has reached its limit.",
         |row| Some(row.throttling?.throttled_periods), 1.0),
-    (COUNTER, "container_cpu_cfs_throttled_seconds_total", "Time for which its limit has stopped it.",
+    (COUNTER, "container_cpu_cfs_throttled_seconds_total", "Time for which its limit has stopped a container.",
         |row| Some(row.throttling?.throttled_micros), 1e6),
     (GAUGE, "container_last_seen", "Time of this sample, in Unix time.", |row| row.seen_millis, 1e3),
     (GAUGE, "container_memory_cache", "File caches, in bytes.", |row| row.usage.caches, 1.0),

@@ -18,7 +18,7 @@ pub const API_VERSION: &str = "federation.sampan/v1";
 /// The hub's namespace of Works, workers and the members' tokens.
 pub const NAMESPACE: &str = "sampan-federation";
 
-/// The label of a workload that the hub does not run itself.
+/// The label of a workload that the hub of a federation does not run itself.
 pub const TEMPLATE: &str = "federation.sampan.dev/template";
 
 /// The label with the member of a Work.

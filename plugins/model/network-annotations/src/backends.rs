@@ -12,7 +12,7 @@ use pod_model::gateway_api::{ObjectReference, ReferenceGrantSpec};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The annotation by which a Service consents without the Gateway API. Each item is a namespace or `*`.
+/// This annotation of a Service lets the Ingresses of other namespaces reach it. Each item is a namespace or `*`.
 pub const SHARE_SERVICE: &str = "ingress.sampan.dev/share-service-with";
 
 /// With this label set to `true`, the routes of a Namespace may reach the nodes' own addresses.

@@ -6,7 +6,7 @@ use pod_model::cidr;
 use serde_json::Value;
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// The annotation of a Namespace that lists the allowed addresses and ranges.
+/// This annotation of a Namespace lists the addresses and ranges that its Services may use as external IPs.
 pub const ALLOWED: &str = "sampan.dev/allowed-external-ips";
 
 /// Returns the `externalIPs` of a Service's spec that a value of [`ALLOWED`] does not allow.

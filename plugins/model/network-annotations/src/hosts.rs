@@ -33,7 +33,7 @@ use std::{
     rc::Rc,
 };
 
-/// The annotation by which an Ingress shares its hosts. Each item is a namespace or `*`, and may end in `/HOST`.
+/// This annotation of an Ingress shares its hosts with other namespaces. Each item is a namespace or `*`, and may end in `/HOST`.
 pub const SHARE_HOSTS: &str = "ingress.sampan.dev/share-hosts-with";
 
 /// The annotation in which the servers record another age than its own, by which an Ingress competes for a host.

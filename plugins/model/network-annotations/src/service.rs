@@ -29,6 +29,7 @@ pub const TOPOLOGY: [&str; 2] = [
     "service.kubernetes.io/topology-mode",
 ];
 
+/// This annotation of a Service requests addresses for its load balancer.
 pub const OWN_ADDRESSES: &str = "sampan.dev/addresses";
 pub const KUBE_VIP_ADDRESSES: &str = "kube-vip.io/loadbalancerIPs";
 

@@ -9,7 +9,7 @@ mod settings;
 mod trial;
 
 pub use answers::{ANSWERS, Answers, Counts, FailedRequest, Report, Sample, Samples};
-pub use settings::{JUDGE, MAX_LATENCY, PATIENCE, PROMOTE, Settings};
+pub use settings::{JUDGE, MAX_LATENCY, PATIENCE_SECONDS, PROMOTE, Settings};
 pub use trial::{MARKS, Mark, TRIAL, Trial};
 
 /// The condition of a Deployment: `Unknown` during a trial, and `False` once that has failed.

@@ -1,16 +1,16 @@
 //! The annotations by which users change how a Deployment's rollouts are judged.
 use std::ops::RangeInclusive;
 
-/// With `"false"` a Deployment rolls without a trial.
+/// With this annotation set to `false`, a Deployment rolls out without a trial.
 pub const JUDGE: &str = "rollout.sampan.dev/judge";
 
-/// The time for which answers are compared.
-pub const PATIENCE: &str = "rollout.sampan.dev/patience-seconds";
+/// This annotation of a Deployment sets the time for which a trial compares answers.
+pub const PATIENCE_SECONDS: &str = "rollout.sampan.dev/patience-seconds";
 
-/// The time after which a request without an answer counts as failed.
+/// This annotation of a Deployment sets the time after which a request without an answer counts as failed in a trial.
 pub const MAX_LATENCY: &str = "rollout.sampan.dev/max-latency-ms";
 
-/// The template revision whose trial is to pass. The controller removes it.
+/// This annotation of a Deployment names the template revision whose trial is to pass. The controller removes it.
 pub const PROMOTE: &str = "rollout.sampan.dev/promote";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Settings {
         let default = Settings::default();
         Ok(Settings {
             is_judged: is_judged.map_err(|_| (JUDGE, "must be \"true\" or \"false\"".to_owned()))?,
-            patience_ms: number(PATIENCE, 2..=3600)?.map_or(default.patience_ms, |seconds| seconds * 1000),
+            patience_ms: number(PATIENCE_SECONDS, 2..=3600)?.map_or(default.patience_ms, |seconds| seconds * 1000),
             max_latency_ms: number(MAX_LATENCY, 1..=3_600_000)?.unwrap_or(default.max_latency_ms),
         })
     }

@@ -8,7 +8,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-/// The label of a guard's objects.
+/// The label of the objects with which `sampan import` guards what it could not translate.
 pub const LABEL: &str = "import.sampan.dev/guard";
 
 /// The annotation with the name that `--accept` needs to remove a guard.

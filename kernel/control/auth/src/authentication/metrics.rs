@@ -11,7 +11,7 @@ static RELOADS: Counter<1> = Counter::new(
 );
 static LAST_RELOAD: Gauge<1> = Gauge::new(
     "apiserver_authentication_config_controller_automatic_reload_last_timestamp_seconds",
-    "Time of the last change of that file",
+    "Time of the last change of the file of --authentication-config",
     ["status"],
 );
 static CONFIG: Gauge<1> = Gauge::new(

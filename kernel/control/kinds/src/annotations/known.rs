@@ -29,7 +29,7 @@ pub const OWN: &[(&str, &str)] = &[
     (well_known::RESTART_ON_CHANGE, "Deployment, StatefulSet, DaemonSet"),
     (well_known::SAMPLE_SECONDS, "HorizontalPodAutoscaler"),
     (rollout_model::JUDGE, "Deployment"),
-    (rollout_model::PATIENCE, "Deployment"),
+    (rollout_model::PATIENCE_SECONDS, "Deployment"),
     (rollout_model::MAX_LATENCY, "Deployment"),
     (rollout_model::PROMOTE, "Deployment"),
     (well_known::MOVE_TO, "PersistentVolume"),

@@ -96,7 +96,7 @@ mod tests {
         let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
         for (key, good, bad) in [
             (rollout_model::JUDGE, "false", "off"),
-            (rollout_model::PATIENCE, "60", "1m"),
+            (rollout_model::PATIENCE_SECONDS, "60", "1m"),
             (rollout_model::MAX_LATENCY, "500", "0"),
         ] {
             let is_refused = |value: &str| {

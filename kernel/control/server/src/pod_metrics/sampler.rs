@@ -25,7 +25,7 @@ use std::{
 };
 use tokio::sync::Semaphore;
 
-/// Selects the pods that report external metrics.
+/// With this label set to `true`, a pod reports external metrics to autoscalers.
 const EXPORTERS: &str = "sampan.dev/external-metrics=true";
 
 /// Stands for a pod in the values of an adapter's `Object` or `External` metric, which controllers add up.

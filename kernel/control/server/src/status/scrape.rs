@@ -1,4 +1,4 @@
-//! The series that a server reads from its state at each scrape. `docs/reference/server-metrics.md` lists all of a server's series.
+//! The series that a server reads from its state at each scrape. `docs/reference/metrics.md` lists all of a server's series.
 use super::{disk_usage, servers::ServerStatus};
 use crate::aggregation;
 use sampan_api::{

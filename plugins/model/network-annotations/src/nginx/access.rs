@@ -5,7 +5,8 @@ use super::{
 };
 use crate::ingress::may_be_backend;
 
-/// Names the Secret whose `ca.crt` verifies the server of `auth-url`, in place of the system's authorities.
+/// This annotation of an Ingress names the Secret whose `ca.crt` verifies the server of `auth-url`, in place of the system's
+/// authorities.
 pub const LOGIN_CA_SECRET: &str = "ingress.sampan.dev/login-ca-secret";
 
 const ALLOW_LISTS: [&str; 2] = ["allowlist-source-range", "whitelist-source-range"];

@@ -6,7 +6,7 @@ use object_views::IngressClassSpec;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Closes an Ingress, since its name is that of a restriction. Its value names the cause.
+/// This annotation closes an Ingress, and its value names the cause. It has that effect since its name is that of a restriction.
 pub const BLOCKED_BY: &str = "ingress.sampan.dev/blocked-by";
 
 const ALLOW_LISTS: [&str; 2] = ["whitelist-source-range", "allowlist-source-range"];

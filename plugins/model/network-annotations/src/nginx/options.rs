@@ -6,8 +6,10 @@ use pod_model::well_known::SSL_REDIRECT;
 /// It also applies to an HTTPRoute.
 pub const REQUEST_BUFFERING: &str = "nginx.ingress.kubernetes.io/proxy-request-buffering";
 
-/// ingress-nginx has these two settings only in its ConfigMap.
+/// This annotation of an Ingress passes on request headers with underscores in their names. ingress-nginx has this setting and the
+/// next only in its ConfigMap.
 pub const UNDERSCORES: &str = "ingress.sampan.dev/underscores-in-headers";
+/// This annotation of an Ingress sets the header Strict-Transport-Security of its responses.
 pub const STRICT_TRANSPORT_SECURITY: &str = "ingress.sampan.dev/strict-transport-security";
 
 /// The contract has no fields for these options. A route states one by removing the request header of its name.

@@ -20,7 +20,7 @@ use std::{
 };
 use tokio::{net::TcpListener, sync::watch};
 
-/// The label of all that `dev` makes. Its value is the id of the run.
+/// The label of all objects that `sampan dev` makes. Its value is the id of the run.
 pub const LABEL: &str = "sampan.dev/dev";
 
 /// The port of a component whose container names none.

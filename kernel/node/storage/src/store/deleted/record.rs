@@ -1,4 +1,4 @@
-//! What a node knows of a deleted volume, and when that volume expires.
+//! Describes a deleted volume for its node, and computes when it expires.
 use rustix::time::{ClockId, clock_gettime};
 use sampan_api::{Object, storage, views::PersistentVolumeSpec};
 use serde::{Deserialize, Serialize};

@@ -124,7 +124,7 @@ fn read_config_map(plan: &mut ImportPlan, controller: &mut Controller) -> BTreeM
             "These settings of ingress-nginx keep nobody out, and are not carried over: {}.",
             dropped.join(", ")
         );
-        let next = "docs/reference/nginx.md says how Sampan's proxy behaves, and which annotations change that.";
+        let next = "docs/reference/ingress.md says how Sampan's proxy behaves, and which annotations change that.";
         plan.note(Section::Attention, at, &message, next);
     }
     settings
