@@ -2,7 +2,7 @@
 //! are written. Each page gets a new cluster, in a network namespace without a route to other machines.
 use crate::authors::{
     bench::{Projects, has_crates},
-    pages::{Block, Shell, blocks, shows},
+    pages::{Block, Shell, blocks, only_reads, output, shows},
 };
 use harness::{
     cluster::Cluster,
@@ -22,16 +22,6 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
-
-/// Beginnings of commands that change nothing. A reader repeats them until the cluster has caught up, and so does the test.
-const READING: [&str; 6] = [
-    "curl ",
-    "sampan get ",
-    "sampan describe ",
-    "sampan events ",
-    "sampan logs ",
-    "sampan plugin diff ",
-];
 
 /// An archive with Debian's PostgreSQL, under the name of the image in the example.
 static POSTGRES: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -83,6 +73,11 @@ fn the_guide_to_a_storage_driver_works_as_written() {
 #[test]
 fn the_guide_to_a_network_plugin_works_as_written() {
     follow_guide("a-network-plugin");
+}
+
+#[test]
+fn the_guide_to_an_admission_policy_works_as_written() {
+    follow_guide("an-admission-policy");
 }
 
 fn follow_guide(subject: &str) {
@@ -156,15 +151,15 @@ fn run_blocks(page: &str, dir: &Path, home: &Path, mut after_each: impl FnMut())
                 fs::write(shell.dir.join(path), text).unwrap();
                 continue;
             }
+            Block::NotRun(_) => continue,
             Block::Shown(text) => panic!("no commands come before {text}"),
         };
         let shown = match blocks.next_if(|next| matches!(next, Block::Shown(_))) {
             Some(Block::Shown(text)) => text,
             _ => String::new(),
         };
-        let only_reads = |line: &str| READING.iter().any(|start| line.starts_with(start));
         let end = Instant::now() + TIMEOUT;
-        while let Err(why) = shell.run(&commands).and_then(|printed| shows(&printed, &shown)) {
+        while let Err(why) = output(shell.run(&commands), &shown).and_then(|printed| shows(&printed, &shown)) {
             assert!(commands.lines().all(only_reads) && Instant::now() < end, "{why}");
             thread::sleep(Duration::from_millis(100));
         }

@@ -7,4 +7,5 @@ mod languages;
 mod pages;
 mod policies;
 mod projects;
+mod tours;
 mod tutorial;

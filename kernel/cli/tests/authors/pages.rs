@@ -13,6 +13,8 @@ const LIMIT: &str = "900";
 #[derive(Debug, PartialEq)]
 pub enum Block {
     Commands(String),
+    /// Commands after a comment `<!-- not run: REASON -->`.
+    NotRun(String),
     /// A file, with a path relative to the project's directory.
     File {
         path: String,
@@ -22,17 +24,33 @@ pub enum Block {
     Shown(String),
 }
 
-/// Returns the code blocks of a page. An unknown kind of block is a mistake in the page.
+/// Returns the code blocks of a page. An unknown kind of block is a mistake in the page. A comment `<!-- test: … -->` counts as
+/// a block of commands: it has a step that the page tells in words.
 pub fn blocks(page: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut lines = page.lines();
+    let mut is_marked = false;
     while let Some(line) = lines.next() {
-        let Some(info) = line.strip_prefix("```") else { continue };
-        let text: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
-        let text = text.join("\n") + "\n";
+        let comment = |start: &str| {
+            line.trim()
+                .strip_prefix(start)
+                .and_then(|rest| rest.strip_suffix(" -->"))
+        };
+        is_marked |= comment("<!-- not run: ").is_some();
+        blocks.extend(comment("<!-- test: ").map(|commands| Block::Commands(format!("{commands}\n"))));
+
+        let Some(info) = line.trim_start().strip_prefix("```") else {
+            continue;
+        };
+        let indent = &line[..line.len() - line.trim_start().len()];
+        let text = lines.by_ref().map(|line| line.strip_prefix(indent).unwrap_or(line));
+        let text = Vec::from_iter(text.take_while(|line| *line != "```")).join("\n") + "\n";
+        let is_run = !std::mem::take(&mut is_marked);
         blocks.push(match info.split_once(' ') {
-            None if info == "sh" => Block::Commands(text),
-            None if info == "text" => Block::Shown(text),
+            None if info == "sh" && is_run => Block::Commands(text),
+            None if info == "sh" => Block::NotRun(text),
+            None if info == "text" && is_run && !matches!(blocks.last(), Some(Block::NotRun(_))) => Block::Shown(text),
+            None if ["text", "yaml", "rust"].contains(&info) => continue,
             Some((_, path)) => Block::File {
                 path: path.to_owned(),
                 text,
@@ -41,6 +59,23 @@ pub fn blocks(page: &str) -> Vec<Block> {
         });
     }
     blocks
+}
+
+/// Checks whether a line is a command that changes nothing. A reader repeats those until the cluster has caught up.
+pub fn only_reads(line: &str) -> bool {
+    let verbs =
+        "get,describe,events,logs,status,plugin diff,plugin list,member list,volume ls,net trace,federation status";
+    let is_reading = |rest: &str| verbs.split(',').any(|verb| rest.starts_with(verb));
+    ["curl ", "grep ", "kubectl get "]
+        .iter()
+        .any(|start| line.starts_with(start))
+        || line.strip_prefix("sampan ").is_some_and(is_reading)
+}
+
+/// Returns the output of commands. They may fail only if the page shows an error.
+pub fn output(result: Result<String, String>, shown: &str) -> Result<String, String> {
+    let shows_error = shown.lines().any(|line| line.to_lowercase().starts_with("error"));
+    result.or_else(|printed| if shows_error { Ok(printed) } else { Err(printed) })
 }
 
 /// Checks that the lines were printed, in any order because tests run in parallel. `…` matches any text, and the

@@ -22,6 +22,7 @@ fn the_tutorial_works_as_written() {
     for block in blocks(&page) {
         match block {
             Block::File { path, text } => fs::write(shell.dir.join(path), text).unwrap(),
+            Block::NotRun(_) => {}
             Block::Shown(text) => shows(&printed, &text).unwrap_or_else(|why| panic!("{why}")),
             Block::Commands(text) => printed = shell.run(&text).unwrap_or_else(|why| panic!("{why}")),
         }
