@@ -143,12 +143,11 @@ fn no_tenant_gets_the_objects_of_a_former_one() {
 
     stage.ok("create namespace shop");
     stage.ok("create rolebinding ben -n shop --clusterrole=admin --user=ben");
-    for user in [" --as ben", ""] {
-        assert_has(
-            &stage.refused(&format!("undo secret/db -n shop{user}")),
-            &["namespace that was deleted"],
-        );
-    }
+    assert_has(
+        &stage.refused("undo secret/db -n shop"),
+        &["namespace that was deleted"],
+    );
+    assert_has(&stage.refused("undo secret/db -n shop --as ben"), &["has no deletion"]);
     assert_has(&stage.refused("undo ns/shop"), &["a new one was created", "--to"]);
     let forced = stage.refused(&format!("undo ns/shop --to {deletion} --partial"));
     assert_has(&forced, &["another object has its name"]);

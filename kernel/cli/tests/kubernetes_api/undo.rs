@@ -72,7 +72,20 @@ fn a_deleted_namespace_returns_with_its_release_and_its_data() {
 
     // The data outlasts a second deletion, and one of only the StatefulSet.
     kubectl.ok("-n shop delete sts/db");
-    cluster.ok("undo sts/db -n shop");
+    kubectl.ok("-n shop create rolebinding anna --clusterrole=edit --user=anna");
+    cluster.ok("undo sts/db -n shop --as anna");
     until_starts("one\none\ntwo\ntwo\n");
+
+    // No pod gets an empty claim in place of one that was deleted separately.
+    cluster.ok("scale sts/db -n shop --replicas=0");
+    kubectl.ok("-n shop delete pvc/data-db-0");
+    let refused = cluster.run("undo sts/db -n shop");
+    assert!(
+        refused.code == 1 && refused.out.contains("would start with an empty one"),
+        "{refused:?}"
+    );
+    cluster.ok("undo pvc/data-db-0 -n shop");
+    cluster.ok("undo sts/db -n shop");
+    until_starts("one\none\ntwo\ntwo\ntwo\n");
     cluster.finish();
 }

@@ -74,7 +74,8 @@ pub async fn run(args: UndoArgs, session: &Session) -> Result<ExitCode> {
 
     if !is_complete(&response) && !args.partial {
         bail!(
-            "nothing was changed, because not everything can be restored: remove the causes, or add --partial to restore the rest"
+            "nothing was changed, because not everything can be restored: remove the causes, or add --partial to restore the \
+             rest. A StatefulSet then gets an empty claim in place of one that stays deleted"
         );
     }
     let is_harmful = response.report.is_some_and(|report| report.harmful);

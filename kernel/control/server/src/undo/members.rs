@@ -11,12 +11,16 @@ use crate::{
 };
 use sampan_api::{
     ApiError, Key, Object, Reason,
+    rbac::{Action, ResourceAction},
     rpc::{KeptObject, UndoStep, undo_step::Outcome},
     storage,
 };
 use sampan_auth::{authorization, pki::Identity};
 use sampan_state::Snapshot;
 use std::collections::HashMap;
+
+/// The roles `edit` and `admin` may only read these.
+const CONTROLLER_REVISIONS: &str = "controllerrevisions.apps";
 
 /// An object that comes back, or that an earlier undo has brought back.
 pub struct Member {
@@ -149,6 +153,11 @@ impl Sources<'_> {
         entries.iter().map(member).collect()
     }
 
+    fn may_create(&self, key: &Key) -> bool {
+        let creation = Action::Resource(ResourceAction::on("create", key));
+        authorization::decide(self.who, &creation, self.state).is_allowed()
+    }
+
     /// Checks an object by its kind, and against the object that has its name now.
     fn check(&self, key: &Key, old: &Object, is_named: bool) -> Result<(), Verdict> {
         let old_uid = &old.metadata.uid;
@@ -169,12 +178,19 @@ impl Sources<'_> {
         if let Some(why) = manifests::why_skipped(key, old).filter(|_| !is_named) {
             return Err((Outcome::Skipped, why.to_owned()));
         }
+        if key.resource == CONTROLLER_REVISIONS && !is_named && !self.may_create(key) {
+            let why = "you may not create it, so only the latest template revision comes back";
+            return Err((Outcome::Skipped, why.to_owned()));
+        }
         if let Some(why) = manifests::why_lost(key, old) {
             return Err(refused(why));
         }
 
         match live {
             Some(live) if live.metadata.uid == *old_uid => Err(refused(waits_for(key, &live))),
+            Some(_) if key.resource == storage::CLAIMS => Err(refused(
+                "another claim has its name now. Delete that one only if `sampan volume ls` still lists the old data",
+            )),
             Some(live) if !retention::is_bare_account(key, &live) => {
                 Err(refused("another object has its name now: delete that first"))
             }

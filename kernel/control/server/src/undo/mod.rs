@@ -1,7 +1,8 @@
 //! The service `Undo`: takes back a change or a deletion that the journal has recorded.
 //!
 //! `selection` finds the records. `reversal` takes back a change. For a deletion, `members` decides what can come back, with the
-//! help of `volumes`, and `restoration` writes the objects in the form that `manifests` gives them. All writes go through `author`,
+//! help of `volumes`, and `restoration` writes the objects in the form that `manifests` gives them. `stateful_sets`
+//! guards against empty claims. All writes go through `author`,
 //! first to a fork of the state and only then to the cluster.
 //!
 //! Keeps the invariants U1 U2 of `docs/internals/plan.md`.
@@ -11,6 +12,7 @@ mod members;
 mod restoration;
 mod reversal;
 mod selection;
+mod stateful_sets;
 mod volumes;
 
 use crate::{
@@ -36,6 +38,7 @@ use sampan_objects::{RpcResult, Writer};
 use sampan_replica::origin;
 use sampan_state::Snapshot;
 use selection::{Cascade, Successors};
+use stateful_sets::STATEFUL_SETS;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tonic::{Request, Response};
@@ -66,6 +69,22 @@ enum Work {
 }
 
 impl Work {
+    /// Returns a refusal for each deleted claim that stays deleted, although a StatefulSet would need it.
+    fn empty_claims(&self, excerpt: &Excerpt, state: &Snapshot) -> Vec<UndoStep> {
+        let mut missing = stateful_sets::missing_claims(excerpt, state);
+        let written = match self {
+            Work::Change(reversal) => Vec::from_iter(reversal.rescaled()),
+            Work::Deletion(restoration) => restoration.objects().collect(),
+        };
+        for (key, _) in &written {
+            missing.remove(key);
+        }
+
+        let sets = written.into_iter().filter(|(key, _)| key.resource == STATEFUL_SETS);
+        sets.flat_map(|(key, set)| stateful_sets::refusals(key, set, &missing))
+            .collect()
+    }
+
     /// Makes the writes. A rehearsal goes on after a refusal, to find all of them.
     async fn run(&self, author: &Author<'_>, is_rehearsal: bool) -> Result<Vec<UndoStep>, ApiError> {
         match self {
@@ -86,6 +105,7 @@ impl Undo {
         let (state, excerpt) = self.settled_excerpt(&who, &key, request.revision).await?;
         let target = selection::target(&excerpt, &key, request.revision)?;
         let mut work = self.prepare(&who, &excerpt, target, &state).await?;
+        let mut empty_claims = work.empty_claims(&excerpt, &state);
         let record = target.record.clone();
         drop((state, excerpt));
         let origin = rpc::Origin {
@@ -105,10 +125,14 @@ impl Undo {
             restoration.leave_out_refused(&mut steps, &self.writer.replica.snapshot());
         }
 
+        empty_claims.retain(|claim| steps.iter().all(|step| step.key != claim.key));
+        steps.extend_from_slice(&empty_claims);
+
         let is_complete = steps.iter().all(|step| step.outcome() != Outcome::Refused);
         let written = !request.plan && (is_complete || request.partial);
         if written {
             steps = work.run(&Author::new(&self.writer, &who, origin), false).await?;
+            steps.extend(empty_claims);
         }
         Ok(rpc::UndoResponse {
             record: Some(record),
@@ -129,9 +153,11 @@ impl Undo {
         let deadline = Instant::now() + if is_claim { CLAIM_TIMEOUT } else { DELETION_TIMEOUT };
         loop {
             let state = self.writer.replica.snapshot();
-            let excerpt = self.history.excerpt(state.clone(), selection::relevant_to(key)).await?;
+            let mut excerpt = self.history.excerpt(state.clone(), selection::relevant_to(key)).await?;
+            // Not even an error may tell a tenant what an earlier one had.
+            let is_readable = |entry: &Entry| authorization::may_get(who, &entry.guarded_key(), &state);
+            excerpt.entries.retain(|entry| entry.key != *key || is_readable(entry));
             let target = selection::target(&excerpt, key, revision)?;
-            authorization::check(who, Verb::Get, &target.guarded_key(), &state)?;
 
             let mut awaited = Vec::new();
             if retention::is_deletion(&target.record) {

@@ -46,6 +46,11 @@ impl Restoration {
         restoration
     }
 
+    /// Returns the objects that come back, as they were.
+    pub fn objects(&self) -> impl Iterator<Item = (&Key, &Object)> {
+        self.members.iter().map(|member| (&member.key, &member.old))
+    }
+
     /// Leaves out the members whose owners all stay deleted, as the garbage collector would.
     fn skip_orphans(&mut self, state: &Snapshot) {
         loop {

@@ -6,6 +6,7 @@ use super::{
 use sampan_api::{
     ApiError, Key, Object,
     rpc::{KeptObject, UndoStep, undo_step::Outcome},
+    views::StatefulSetSpec,
 };
 use sampan_patch::{Lists, concurrent};
 use serde_json::{Map, Value, json};
@@ -26,6 +27,12 @@ impl Reversal {
             before: Object::from_stored(&kept.before)?,
             after: Object::from_stored(&kept.after)?,
         })
+    }
+
+    /// Returns the object as it was, if the change has set its replicas.
+    pub fn rescaled(&self) -> Option<(&Key, &Object)> {
+        let replicas = |object: &Object| StatefulSetSpec::new(&object.field_value("spec")).replicas();
+        (replicas(&self.before) != replicas(&self.after)).then_some((&self.key, &self.before))
     }
 
     pub async fn run(&self, author: &Author<'_>) -> Result<UndoStep, ApiError> {

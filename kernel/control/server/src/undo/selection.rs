@@ -31,7 +31,8 @@ pub fn relevant_to(key: &Key) -> impl Fn(&HistoryRecord) -> bool + Send + use<> 
     move |record: &HistoryRecord| {
         let Some(key) = &record.key else { return false };
         let is_near = named.namespace.is_empty() || key.namespace.is_empty() || key.namespace == named.namespace;
-        let is_deletion = retention::is_deletion(record) && (record.kept || is_container(&key.resource));
+        let is_deletion = retention::is_deletion(record)
+            && (record.kept || is_container(&key.resource) || key.resource == storage::CLAIMS);
         *key == named || is_near && (is_deletion || restores(record).is_some())
     }
 }
@@ -137,6 +138,20 @@ impl Successors {
     }
 }
 
+/// Returns the record with the object that a step of a deletion removes. The deletion of a claim in use may have begun long before,
+/// and its data goes only with the last step.
+fn kept_deletion<'a>(step: &'a Entry, excerpt: &'a Excerpt) -> Option<&'a Entry> {
+    let is_kept = |entry: &&Entry| entry.record.kept && retention::is_deletion(&entry.record);
+    if is_kept(&step) || step.key.resource != storage::CLAIMS || step.record.action() != Action::Deleted {
+        return Some(step).filter(is_kept);
+    }
+    let mut own = excerpt
+        .entries
+        .iter()
+        .filter(|entry| entry.record.uid == step.record.uid);
+    own.find(is_kept)
+}
+
 /// A deletion with all that it has taken along.
 pub struct Cascade<'a> {
     /// The first steps of the deletions. That of the named object is first.
@@ -167,8 +182,11 @@ impl<'a> Cascade<'a> {
                 |container: &(&str, &str)| containers.get(container).is_some_and(|end| record.revision <= *end);
             let is_taken =
                 around.iter().any(is_within) || record.owners.iter().any(|owner| uids.contains(owner.as_str()));
-            if record.kept && retention::is_deletion(record) && is_taken && uids.insert(record.uid.as_str()) {
-                members.push(entry);
+            if is_taken
+                && let Some(first_step) = kept_deletion(entry, excerpt)
+                && uids.insert(record.uid.as_str())
+            {
+                members.push(first_step);
             }
 
             if is_container(&key.resource) && uids.contains(record.uid.as_str()) {

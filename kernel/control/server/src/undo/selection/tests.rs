@@ -124,3 +124,18 @@ fn owners_and_definitions_take_along_their_objects_at_any_depth() {
     );
     assert_eq!(uids(&Cascade::of(&excerpt, &excerpt.entries[3])), ["web", "set"]);
 }
+
+#[test]
+fn a_claim_that_was_in_use_until_the_deletion_of_its_namespace_comes_back() {
+    let excerpt = journal(&[
+        "DELETING persistentvolumeclaims/shop/gone gone user",
+        "DELETED persistentvolumeclaims/shop/gone gone plugin",
+        "DELETING persistentvolumeclaims/shop/used used user",
+        "DELETING namespaces//shop shop user",
+        "DELETED persistentvolumeclaims/shop/used used plugin",
+        "DELETED namespaces//shop shop plugin",
+    ]);
+    let cascade = Cascade::of(&excerpt, &excerpt.entries[3]);
+    assert_eq!(uids(&cascade), ["shop", "used"]);
+    assert!(cascade.members[1].record.kept);
+}
