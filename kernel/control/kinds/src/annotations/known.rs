@@ -33,6 +33,7 @@ pub const OWN: &[(&str, &str)] = &[
     (rollout_model::MAX_LATENCY, "Deployment"),
     (rollout_model::PROMOTE, "Deployment"),
     (well_known::MOVE_TO, "PersistentVolume"),
+    (well_known::KEEP_DELETED, "StorageClass, PersistentVolume"),
     ("backup.sampan.dev/live", "PersistentVolumeClaim"),
     // The cluster writes these.
     (well_known::LAST_BACKUP, ANY),
@@ -65,6 +66,7 @@ pub const OWN: &[(&str, &str)] = &[
     (well_known::STORAGE_NODE, ANY),
     ("storage.sampan.dev/opened-on", ANY),
     ("storage.sampan.dev/provisioning", ANY),
+    (sampan_api::storage::RESTORES, ANY),
     (well_known::ROOM, ANY),
     ("storage.sampan.dev/second-copy", ANY),
     (well_known::VOLUME_SOURCE, ANY),

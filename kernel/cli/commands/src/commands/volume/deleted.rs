@@ -41,6 +41,10 @@ pub async fn erase(args: &EraseArgs, session: &Session) -> Result<()> {
     terminal::warn_of(&listed.problems);
 
     let namespace = (!args.all_namespaces).then_some(session.namespace.as_str());
+    for name in &args.names {
+        check_unambiguous(&listed.deleted, name, namespace)?;
+    }
+
     let chosen = choose(&listed.deleted, &args.names, namespace)?;
     if chosen.is_empty() {
         terminal::note_no_resources(namespace);
@@ -71,6 +75,18 @@ pub async fn erase(args: &EraseArgs, session: &Session) -> Result<()> {
     Ok(())
 }
 
+/// Several claims may have had one name in turn, also those of different tenants.
+fn check_unambiguous(deleted: &[rpc::DeletedVolume], name: &str, namespace: Option<&str>) -> Result<()> {
+    let chosen = choose(deleted, &[name.to_owned()], namespace)?;
+    if chosen.len() > 1 {
+        bail!(
+            "nothing was erased, because several deleted volumes had the claim \"{name}\": name those that you mean\n{}",
+            table(&chosen, true, true).to_text(true).trim_end()
+        );
+    }
+    Ok(())
+}
+
 /// Returns the volumes of a namespace, or of all, that have these names or claims; without names, all of them. The name of a
 /// volume counts in every namespace.
 pub fn choose<'a>(
@@ -86,7 +102,7 @@ pub fn choose<'a>(
     if let Some(name) = names.iter().find(|name| !deleted.iter().any(|one| is_named(one, name))) {
         let place = namespace.map(|name| format!(" in the namespace {name}"));
         bail!(
-            "no node keeps a deleted volume \"{name}\"{}: `sampan volume ls -A` lists them",
+            "no node keeps a deleted volume \"{name}\"{}, as far as the nodes have answered: `sampan volume ls -A` lists them",
             place.unwrap_or_default()
         );
     }
@@ -168,5 +184,8 @@ mod tests {
         assert_eq!(chosen(&[], None).unwrap(), "v1 v2 v3");
         assert_eq!(chosen(&["data"], Some("other")), None);
         assert_eq!(chosen(&["data", "typo"], Some("shop")), None);
+
+        assert!(check_unambiguous(&deleted, "data", Some("shop")).is_err());
+        assert!(check_unambiguous(&deleted, "data", Some("blog")).is_ok());
     }
 }
