@@ -11,8 +11,9 @@ use std::time::Duration;
 const MAX_TRIALS: usize = 20;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// - Problem of workloads: The release of a Deployment has failed its trial. See docs/reference/rollouts.md.
 /// Returns a sentence for the failed request and one for the log line, as far as the leader has them and the user may see them.
+///
+/// - Problem of workloads: The release of a Deployment has failed its trial. See docs/reference/rollouts.md.
 pub async fn evidence(request: &rpc::GetTrialRequest, session: &Session) -> Vec<String> {
     let mut client = session.rollouts();
     let Ok(Ok(trial)) = tokio::time::timeout(TIMEOUT, client.get_trial(request.clone())).await else {

@@ -7,9 +7,10 @@ use super::{
 };
 use std::collections::HashMap;
 
-/// Warnings that are never the cause: the objects say whether the first four are still true, and the others break nothing.
-const NO_CAUSES: [&str; 6] = [
+/// Warnings that are never the cause: the objects say whether the first five are still true, and the others break nothing.
+const NO_CAUSES: [&str; 7] = [
     BLOCKED_BY_JOB,
+    "RolloutStopped",
     "FailedScheduling",
     "ServiceMissing",
     "FilterMissing",

@@ -11,8 +11,8 @@ use tokio::{
     time::timeout,
 };
 
-/// After this time a report is outdated.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A busy server must still get the reports, since it takes their absence for a lack of traffic.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most trials that are taken from one slice. It has at most as many endpoints, unless a user has written it.
 const MAX_MARKS: usize = 100;

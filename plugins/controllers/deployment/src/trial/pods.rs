@@ -33,12 +33,16 @@ pub fn crash(pod: &Object, now_ms: u64) -> Option<String> {
 
         let ends = [container.state().terminated(), container.last_state().terminated()];
         let end = ends.into_iter().find(|end| end.is_set() && end.reason() != LOST)?;
+        // A container that has not started has no log. Any other message is the program's own, and may hold a secret.
+        let cause = match end.reason() {
+            reason @ "StartError" => format!("{reason}: {}", end.message()),
+            reason => reason.to_owned(),
+        };
         Some(format!(
-            "container {} of pod {} exited with code {} ({})",
+            "container {} of pod {} exited with code {} ({cause})",
             container.name(),
             pod.name(),
-            end.exit_code(),
-            end.reason()
+            end.exit_code()
         ))
     };
     PodStatus::new(pod.status())

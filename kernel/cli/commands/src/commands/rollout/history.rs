@@ -3,6 +3,7 @@
 use super::{WriteArgs, is_paused};
 use crate::any_object::{SPEC, TEMPLATE_PATH, below, metadata_of};
 use anyhow::{Context, Result, anyhow, bail};
+use rollout_model::Trial;
 use sampan_api::{
     pod_model::well_known::{CHANGE_CAUSE, REVISION},
     rpc,
@@ -118,14 +119,25 @@ pub async fn undo_patch(doc: &Doc, wanted: i64, session: &Session) -> Result<(i6
     Ok((found, Some(patch)))
 }
 
-/// Returns the replica set of the wanted revision, or for 0 the newest before the current one.
+/// Returns the replica set of the wanted revision. For 0 that is the one which serves in place of a stopped release, or else the
+/// newest before the current one.
 fn choose(sets: &[Doc], current: i64, wanted: i64) -> Option<&Doc> {
+    let wanted = fallback(sets, current).filter(|_| wanted == 0).unwrap_or(wanted);
     match wanted {
         0 => sets.iter().rfind(|set| {
             revision(&set.value) < current || (current == 0 && Some(set.uid()) != sets.last().map(Doc::uid))
         }),
         wanted => sets.iter().find(|set| revision(&set.value) == wanted),
     }
+}
+
+fn fallback(sets: &[Doc], current: i64) -> Option<i64> {
+    let labels = sets
+        .iter()
+        .find(|set| revision(&set.value) == current)?
+        .metadata()
+        .labels();
+    i64::try_from(Trial::read(|key| labels.get(key))?.fallback?).ok()
 }
 
 /// Returns the pod template of a replica set without the hash label.
@@ -162,6 +174,18 @@ mod tests {
             "REVISION   CHANGE-CAUSE\n1          <none>\n2          two\n3          <none>\n"
         );
         assert_eq!(template(&sets[0]), json!({"metadata": {"labels": {"app": "web"}}}));
+    }
+
+    #[test]
+    fn the_way_back_from_a_stopped_release_leads_to_the_one_that_serves() {
+        let stopped = Trial {
+            fallback: Some(1),
+            ..Trial::default()
+        };
+        let mut sets = [set("a", "1", None), set("b", "2", None), set("c", "3", None)];
+        sets[2].value["metadata"]["labels"] = Value::from_iter(Trial::labels(Some(stopped)));
+        assert_eq!(choose(&sets, 3, 0).map(Doc::name), Some("a"));
+        assert_eq!(choose(&sets, 3, 2).map(Doc::name), Some("b"));
     }
 
     #[test]
