@@ -210,15 +210,15 @@ mod tests {
         };
         let all = report(&Point::ALL);
         assert_eq!((all.good(), all.verdict().as_str()), (true, "All of it was seen"));
-        let mut ended_early = report(&Point::ALL[..11]);
+        let mut ended_early = report(&Point::ALL[..13]);
         ended_early.check(Point::NothingIsLeft, false, "a mount");
-        let expected = "NOT seen: a plan shows what the loss of the node would do; nothing is left on the host";
+        let expected = "NOT seen: a deletion is undone; nothing is left on the host";
         assert_eq!((ended_early.good(), ended_early.verdict().as_str()), (false, expected));
         let mut rootless = report(&Point::ALL[1..]);
         rootless.leave_out(Point::ClusterStarts, "a reason");
         assert_eq!(
             (rootless.good(), rootless.verdict().as_str()),
-            (true, "12 points were seen, and 1 skipped")
+            (true, "14 points were seen, and 1 skipped")
         );
     }
 }
