@@ -57,9 +57,15 @@ fn markdown(help: &str) -> String {
     let word = |word: &str| {
         let text = word.trim_end_matches([',', ';', '.', ':', ')']);
         let punctuation = &word[text.len()..];
+        let is_bracketed = text.contains('[') && text.contains(']');
         match text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
+            Some("") => format!("an empty text{punctuation}"),
             Some(example) => format!("`{example}`{punctuation}"),
-            None if text.starts_with("--") || text.starts_with('$') || text.contains(['<', '*', '~', '[']) => {
+            None if text.starts_with("--")
+                || text.starts_with('$')
+                || text.contains(['<', '*', '~'])
+                || is_bracketed =>
+            {
                 format!("`{text}`{punctuation}")
             }
             None => word.to_owned(),

@@ -123,7 +123,7 @@ pub enum Command {
     SecretsEncrypt(commands::secrets_encrypt::SecretsEncryptArgs),
     /// Manage the tokens that machines join with, and the key for those of ServiceAccounts
     Token(commands::token::TokenArgs),
-    /// List and renew certificates; approve and deny requests for them
+    /// List, renew and revoke certificates; approve and deny requests for them
     #[command(visible_alias = "cert")]
     Certificate(commands::certificate::CertificateArgs),
     /// Manage the servers of the cluster: list, promote, remove, transfer leadership

@@ -37,5 +37,8 @@ pub(crate) fn grouped(root: Command) -> Command {
     }
 
     template += &format!("{style}Options:{style:#}\n{{options}}\n\n");
-    root.help_template(template + "`sampan COMMAND --help` shows the flags of a command, and examples.")
+    template += "`sampan COMMAND --help` shows the flags of a command, and examples.\n";
+    root.help_template(
+        template + "New here? `sampan demo` shows a cluster at work, and `sampan config kubeconfig` connects kubectl.",
+    )
 }
