@@ -11,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-/// A busy server must still get the reports, since it takes their absence for a lack of traffic.
+/// A busy server must still get the reports, since a trial waits for them.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most trials that are taken from one slice. It has at most as many endpoints, unless a user has written it.

@@ -78,6 +78,25 @@ impl World {
         }
     }
 
+    /// Adds an Ingress with its Service, a node that reports, and one that is away.
+    fn expose(&mut self) {
+        let node = |name: &str, ready: &str| json!({"metadata": {"name": name}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+        let mut plan = Plan::default();
+        plan.create("nodes", "", node("here", "True"));
+        plan.create("nodes", "", node("away", "Unknown"));
+        plan.create(
+            "services",
+            "default",
+            json!({"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"}}}),
+        );
+        plan.create(
+            "ingresses.networking.k8s.io",
+            "default",
+            json!({"metadata": {"name": "web"}}),
+        );
+        self.state.apply(&plan);
+    }
+
     /// Returns true with a chance, by SplitMix64.
     fn happens(&mut self, chance: f64) -> bool {
         self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -191,6 +210,7 @@ impl World {
             } else {
                 self.counted.clone()
             },
+            watching_nodes: u64::from(!is_silent),
             has_read_log: false,
         };
         let name = format!("{}/{ANSWERS}", set.name());
@@ -300,6 +320,21 @@ fn missing_reports_neither_stop_a_good_release_nor_pass_a_bad_one() {
         let mut world = World::under_traffic(1, 2, failing);
         world.silence = 500..12_000;
         assert_eq!(world.release().0, expected);
+    }
+}
+
+#[test]
+fn late_reports_are_not_taken_for_a_lack_of_traffic() {
+    let mut busy = World::under_traffic(1, 2, |is_new, _| if is_new { 1.0 } else { 0.0 });
+    busy.expose();
+    busy.silence = 0..20_000;
+    assert_eq!(busy.release().0, "RequestsFail");
+
+    for (silence, length) in [(0, 1500), (u64::MAX, 30_000)] {
+        let mut quiet = World::new(2, &json!({}));
+        quiet.expose();
+        quiet.silence = 0..silence;
+        assert_eq!(quiet.release(), (String::new(), length));
     }
 }
 

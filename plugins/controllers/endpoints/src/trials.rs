@@ -69,6 +69,7 @@ impl Trials {
         for endpoint in endpoints.iter().map(views::Endpoint::new) {
             if let Some(&(index, is_new)) = self.pods.get(endpoint.target_ref().uid()) {
                 let mark = &mut marks[index];
+                mark.is_ready |= is_new && endpoint.conditions().ready() == Some(true);
                 let side = if is_new { &mut mark.new } else { &mut mark.old };
                 side.extend(
                     endpoint

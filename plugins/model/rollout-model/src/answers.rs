@@ -5,6 +5,9 @@ use std::{collections::BTreeMap, net::IpAddr};
 /// The subresource of a ReplicaSet, and its field, in which controllers find the [`Answers`].
 pub const ANSWERS: &str = "answers";
 
+/// The time after which a proxy reports a trial without requests.
+pub const WATCH_MS: u64 = 1250;
+
 /// The requests for the new pods, or for the old ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -90,6 +93,8 @@ pub struct Report {
     pub source: u64,
     pub samples: Samples,
     pub failed_request: Option<FailedRequest>,
+    /// A new pod has been ready here for [`WATCH_MS`]. So a report without samples says that no request has come.
+    pub has_watched: bool,
 }
 
 /// The sum of all reports.
@@ -98,6 +103,8 @@ pub struct Report {
 pub struct Answers {
     pub id: u64,
     pub samples: Samples,
+    /// The nodes whose reports have `has_watched`.
+    pub watching_nodes: u64,
     /// The server has read the log of a stopped pod, so the pods may go.
     pub has_read_log: bool,
 }

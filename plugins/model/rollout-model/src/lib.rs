@@ -8,7 +8,7 @@ mod answers;
 mod settings;
 mod trial;
 
-pub use answers::{ANSWERS, Answers, Counts, FailedRequest, Report, Sample, Samples};
+pub use answers::{ANSWERS, Answers, Counts, FailedRequest, Report, Sample, Samples, WATCH_MS};
 pub use settings::{JUDGE, MAX_LATENCY, PATIENCE_SECONDS, PROMOTE, Settings};
 pub use trial::{MARKS, Mark, TRIAL, Trial};
 

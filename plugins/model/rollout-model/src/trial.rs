@@ -73,6 +73,8 @@ pub struct Mark {
     pub id: u64,
     pub percent: u64,
     pub max_latency_ms: u64,
+    /// True if one of the new endpoints is ready.
+    pub is_ready: bool,
     pub new: Vec<IpAddr>,
     pub old: Vec<IpAddr>,
 }

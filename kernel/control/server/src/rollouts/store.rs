@@ -4,7 +4,7 @@ use rollout_model::{ANSWERS, Answers, FailedRequest, Report, Samples, Trial};
 use sampan_api::{Key, Object};
 use sampan_state::Snapshot;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -39,6 +39,8 @@ struct Entry {
     id: u64,
     /// By node and source.
     reports: BTreeMap<String, BTreeMap<u64, Samples>>,
+    /// The nodes that have watched the trial.
+    watching: BTreeSet<String>,
     evidence: Evidence,
 }
 
@@ -71,6 +73,13 @@ impl TrialStore {
 
     fn add(&self, set: &Key, node: &str, report: Report) {
         self.change(set, report.id, |entry| {
+            if report.has_watched {
+                entry.watching.insert(node.to_owned());
+            }
+            if report.samples.0.is_empty() {
+                return;
+            }
+
             let sources = entry.reports.entry(node.to_owned()).or_default();
             if sources.len() >= MAX_SOURCES && !sources.contains_key(&report.source) {
                 return;
@@ -106,6 +115,7 @@ impl TrialStore {
         let answers = Answers {
             id,
             samples: entry.evidence.samples.clone(),
+            watching_nodes: entry.watching.len() as u64,
             has_read_log: entry.evidence.log_line.is_some(),
         };
         let document = Arc::new(Object::default().with_field(ANSWERS, &answers));
@@ -152,17 +162,16 @@ mod tests {
                 source,
                 samples: Samples(BTreeMap::from([(100, sample), (1000, sample)])),
                 failed_request: None,
+                has_watched: true,
             }
         };
-        let failed = || {
-            let answers: Answers = store.documents()[&subresource(&set)].field(ANSWERS).unwrap();
-            answers.samples.sum_from(0).new.failed
-        };
+        let answers = || -> Answers { store.documents()[&subresource(&set)].field(ANSWERS).unwrap() };
+        let failed = || answers().samples.sum_from(0).new.failed;
 
         for (node, source, count) in [("a", 1, 2), ("a", 1, 3), ("a", 2, 10), ("b", 1, 100)] {
             store.add(&set, node, report(7, source, count));
         }
-        assert_eq!(failed(), 113);
+        assert_eq!((failed(), answers().watching_nodes), (113, 2));
 
         (0..1000).for_each(|source| store.add(&set, "a", report(8, source, 1)));
         assert_eq!(failed(), MAX_SOURCES as u64);

@@ -244,6 +244,7 @@ mod tests {
                     id: 7,
                     percent,
                     max_latency_ms: 5000,
+                    is_ready: !new.is_empty(),
                     new: addresses(new),
                     old: addresses(old),
                 };
@@ -326,6 +327,20 @@ mod tests {
         cancelled.started += Duration::from_secs(60);
         drop(cancelled);
         assert_eq!(totals(), (1, 1));
+    }
+
+    #[test]
+    fn a_trial_without_requests_is_reported_once_it_has_been_watched() {
+        let mut lab = Lab::new();
+        let start = std::time::Instant::now();
+        let watched = [0, 1200, 1300].map(|ms| {
+            lab.mark(10);
+            let reports = lab
+                .marks
+                .due_reports(&lab.routing.trials, start + Duration::from_millis(ms));
+            reports.map(|reports| reports[0].has_watched)
+        });
+        assert_eq!(watched, [None, None, Some(true)]);
     }
 
     #[test]

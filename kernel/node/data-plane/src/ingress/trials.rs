@@ -1,11 +1,11 @@
 //! The rollouts that are on trial: which pods of a Service are new and which are old, and when their counts are reported. `draw`
 //! fills the counts, and the controller `deployment` judges them.
 use parking_lot::Mutex;
-use rollout_model::{Mark, Report};
+use rollout_model::{Mark, Report, WATCH_MS};
 use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -25,8 +25,10 @@ pub struct ServiceTrial {
     pub max_latency: Duration,
     /// True for the address of a new pod.
     pub sides: HashMap<IpAddr, bool>,
-    /// It stays while the marks change.
+    is_ready: bool,
+    /// These two stay while the marks change.
     pub report: Arc<Mutex<Report>>,
+    ready_since: Arc<OnceLock<Instant>>,
 }
 
 impl ServiceTrial {
@@ -45,8 +47,20 @@ impl ServiceTrial {
             percent: mark.percent,
             max_latency: Duration::from_millis(mark.max_latency_ms),
             sides: HashMap::new(),
+            is_ready: false,
+            ready_since: known.map(|known| known.ready_since.clone()).unwrap_or_default(),
             report: known.map_or_else(|| Arc::new(Mutex::new(first())), |known| known.report.clone()),
         }
+    }
+
+    /// Returns `None` while there is nothing to tell.
+    fn report_at(&self, now: Instant) -> Option<Report> {
+        let watch = Duration::from_millis(WATCH_MS);
+        let report = Report {
+            has_watched: self.is_ready && now >= *self.ready_since.get_or_init(|| now) + watch,
+            ..self.report.lock().clone()
+        };
+        (report.has_watched || !report.samples.0.is_empty()).then_some(report)
     }
 
     fn is_of(&self, mark: &Mark) -> bool {
@@ -56,6 +70,7 @@ impl ServiceTrial {
     fn add(&mut self, mark: &Mark) {
         // The slices of a Service change one after the other.
         self.percent = self.percent.min(mark.percent);
+        self.is_ready |= mark.is_ready;
         self.sides.extend(mark.old.iter().map(|address| (*address, false)));
         self.sides.extend(mark.new.iter().map(|address| (*address, true)));
     }
@@ -100,7 +115,7 @@ impl TrialMarks {
         }
     }
 
-    /// Returns the reports of all trials that have had requests, if they are due.
+    /// Returns the reports of all trials that have had requests or time for them, if they are due.
     pub fn due_reports(&mut self, trials: &Trials, now: Instant) -> Option<Vec<Report>> {
         let age = self.reported_at.map_or(Duration::MAX, |at| now.duration_since(at));
         if age < URGENT_INTERVAL {
@@ -108,8 +123,7 @@ impl TrialMarks {
         }
 
         let all = trials.values().flat_map(|trials| trials.iter());
-        let mut reports = Vec::from_iter(all.map(|trial| trial.report.lock().clone()));
-        reports.retain(|report| !report.samples.0.is_empty());
+        let reports = Vec::from_iter(all.filter_map(|trial| trial.report_at(now)));
 
         let interval = if failures(&reports) > failures(&self.reported) {
             URGENT_INTERVAL

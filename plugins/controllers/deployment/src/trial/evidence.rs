@@ -40,8 +40,16 @@ pub enum Verdict {
     NotListening,
 }
 
-/// Judges a trial whose pods have been ready since `ready`, and updates its share and its times.
-pub fn judge(trial: &mut Trial, ready: u64, samples: &Samples, patience_ms: u64, now_ms: u64) -> Verdict {
+/// Judges a trial whose pods have been ready since `ready`, and updates its share and its times. `may_be_late` says whether
+/// reports are outstanding.
+pub fn judge(
+    trial: &mut Trial,
+    ready: u64,
+    samples: &Samples,
+    may_be_late: impl FnOnce() -> bool,
+    patience_ms: u64,
+    now_ms: u64,
+) -> Verdict {
     let all = samples.sum_from(0);
     let drawn = samples.sum_from(1);
     let evidence = if differ(drawn) { evidence(samples) } else { 0.0 };
@@ -49,14 +57,15 @@ pub fn judge(trial: &mut Trial, ready: u64, samples: &Samples, patience_ms: u64,
         return Verdict::RequestsFail;
     }
 
+    let longest = PROLONGATION * patience_ms;
     let has_settled = now_ms.abs_diff(ready) >= SETTLE_MS;
     let has_no_counts = all.new.requests() == 0 && all.old.requests() == 0;
     if has_no_counts && trial.traffic.is_none() {
-        return if has_settled { Verdict::Passed } else { Verdict::Open };
+        let is_quiet = has_settled && (now_ms.abs_diff(ready) >= longest || !may_be_late());
+        return if is_quiet { Verdict::Passed } else { Verdict::Open };
     }
 
     let elapsed = now_ms.abs_diff(*trial.traffic.get_or_insert(now_ms));
-    let longest = PROLONGATION * patience_ms;
     // A pod without a readiness probe is ready before it listens. Its clients get an old pod, and the patience has not begun.
     if all.new.refused > 0 && all.new.answered() == 0 {
         if elapsed >= 1000 {

@@ -3,18 +3,20 @@
 //! The state is in the labels of the new ReplicaSet, so the Deployment's spec never changes.
 mod evidence;
 mod pods;
+mod proxies;
 
 use crate::rollout::{self, available, bounds, replicas, revision_of, set_status};
 use evidence::{SETTLE_MS, Verdict};
-use rollout_model::{ANSWERS, Answers, PROMOTE, Sample, Settings, Trial};
+use rollout_model::{ANSWERS, Answers, PROMOTE, Sample, Samples, Settings, Trial};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Snapshot},
     serde_json::{self, json},
 };
 
-/// The intervals of the looks at a trial: neither counts nor crashes wake the controller. Pods that are not ready get rarer ones.
+/// The intervals of the looks at a trial: neither counts nor crashes wake the controller. Trials without requests get rarer ones.
 const SHORTEST_POLL_MS: u64 = 100;
+const QUIET_POLL_MS: u64 = 1000;
 const LONGEST_POLL_MS: u64 = 10_000;
 
 /// The longest time for which stopped pods stay, without requests, so that the server can read their log.
@@ -97,6 +99,17 @@ pub fn take_promotion(plan: &mut Plan, deployment: &Object, revision: &str) -> b
     deployment.annotation(PROMOTE) == Some(revision)
 }
 
+fn figures(samples: &Samples) -> String {
+    let Sample { new, old } = samples.sum_from(1);
+    format!(
+        "{} of {} requests to its pods failed, against {} of {} to the old pods",
+        new.failed,
+        new.answered(),
+        old.failed,
+        old.answered()
+    )
+}
+
 /// One look at the trial of a Deployment's current ReplicaSet.
 pub struct Review<'a> {
     pub deployment: &'a Object,
@@ -162,12 +175,19 @@ impl Review<'_> {
         };
 
         if !matches!(stage, Stage::Passed) {
-            let age = self.now_ms.abs_diff(trial.id);
-            let is_urgent = trial.ready.is_some() || trial.stopped.is_some();
-            let delay = if is_urgent { 0 } else { age / 4 };
-            plan.requeue_after(&self.deployment.key, delay.clamp(SHORTEST_POLL_MS, LONGEST_POLL_MS));
+            plan.requeue_after(&self.deployment.key, self.poll_interval(trial));
         }
         stage
+    }
+
+    fn poll_interval(&self, trial: &Trial) -> u64 {
+        let since = |time: u64| self.now_ms.abs_diff(time);
+        let interval = match trial.ready {
+            _ if trial.traffic.is_some() || trial.stopped.is_some() => 0,
+            Some(ready) => (since(ready).saturating_sub(SETTLE_MS) / 4).min(QUIET_POLL_MS),
+            None => since(trial.id) / 4,
+        };
+        interval.clamp(SHORTEST_POLL_MS, LONGEST_POLL_MS)
     }
 
     fn watch(&self, trial: &Trial, crash: Option<String>) -> Stage {
@@ -194,7 +214,11 @@ impl Review<'_> {
         crash: Option<String>,
         patience_ms: u64,
     ) -> Stage {
-        let samples = self.answers(trial).samples;
+        let Answers {
+            samples,
+            watching_nodes,
+            ..
+        } = self.answers(trial);
         if let Some(crash) = crash.filter(|_| !evidence::is_outage(&samples) && !self.do_old_pods_crash()) {
             return self.stop(plan, trial, "Crashed", &crash);
         }
@@ -206,25 +230,22 @@ impl Review<'_> {
             return Stage::Comparing { is_blocked };
         };
 
-        let Sample { new, old } = samples.sum_from(1);
-        match evidence::judge(trial, ready, &samples, patience_ms, self.now_ms) {
-            Verdict::RequestsFail => {
-                let figures = format!(
-                    "{} of {} requests to its pods failed, against {} of {} to the old pods",
-                    new.failed,
-                    new.answered(),
-                    old.failed,
-                    old.answered()
-                );
-                self.stop(plan, trial, "RequestsFail", &figures)
-            }
+        let may_be_late = || proxies::may_be_late(self.current, self.old, watching_nodes, self.snapshot);
+        match evidence::judge(trial, ready, &samples, may_be_late, patience_ms, self.now_ms) {
+            Verdict::RequestsFail => self.stop(plan, trial, "RequestsFail", &figures(&samples)),
             Verdict::NotListening => {
                 let seconds = self.now_ms.abs_diff(ready) / 1000;
                 let why = format!("its pods have been ready for {seconds} s, but have refused every connection");
                 self.stop(plan, trial, "NotListening", &why)
             }
             // `minReadySeconds` prolongs the trial.
-            Verdict::Passed if available(self.current) > 0 => Stage::Passed,
+            Verdict::Passed if available(self.current) > 0 => {
+                if trial.traffic.is_some() {
+                    let message = format!("Replica set {} has passed: {}", self.current.name(), figures(&samples));
+                    plan.normal(self.deployment, "TrialPassed", message);
+                }
+                Stage::Passed
+            }
             Verdict::Passed | Verdict::Open => Stage::Comparing { is_blocked: false },
         }
     }

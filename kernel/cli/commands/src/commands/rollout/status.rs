@@ -47,7 +47,11 @@ pub fn verdict(deployment: &Value) -> Result<(String, bool)> {
     };
 
     if trial.is_some() && updated > 0 {
-        return waiting("the first new replicas are on trial".to_owned());
+        return waiting(if replicas > updated {
+            "the first new replicas are on trial".to_owned()
+        } else {
+            "no old replica is left to compare with, so only a crash can fail it".to_owned()
+        });
     }
     if updated < wanted {
         return waiting(format!("{updated} out of {wanted} new replicas have been updated"));
@@ -202,7 +206,7 @@ mod tests {
                 "conditions": [{"type": "Trial", "status": status, "message": "why"}]}}),
             )
         };
-        assert!(with_trial("Unknown").unwrap().0.ends_with("on trial..."));
+        assert!(with_trial("Unknown").unwrap().0.contains("only a crash"));
         assert_eq!(
             with_trial("False").unwrap_err().to_string(),
             "deployment \"web\" failed: why"
