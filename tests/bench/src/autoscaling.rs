@@ -87,13 +87,20 @@ pub fn scale_to_zero(lab: &Testbed, name: &str) -> Result<()> {
 
 /// Returns the milliseconds from the start of a connection to the end of a workload's answer.
 pub fn time_request(name: &str, address: (&str, u16)) -> Result<f64> {
+    time_page(name, "/", address)
+}
+
+pub fn time_page(name: &str, path: &str, address: (&str, u16)) -> Result<f64> {
     let started = Instant::now();
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(40)))?;
-    stream.write_all(format!("GET / HTTP/1.1\r\nHost: {name}.example\r\nConnection: close\r\n\r\n").as_bytes())?;
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: {name}.example\r\nConnection: close\r\n\r\n").as_bytes())?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    ensure!(answer.contains("hello from"), "{name} answered: {answer}");
+    ensure!(
+        answer.starts_with("HTTP/1.1 200") && answer.contains("hello from"),
+        "{name} answered: {answer}"
+    );
     Ok(started.elapsed().as_secs_f64() * 1000.0)
 }
 

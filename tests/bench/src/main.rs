@@ -17,6 +17,7 @@ mod footprint;
 mod growth;
 mod kube_api;
 mod kubemark;
+mod mistakes;
 mod observe;
 mod overlay;
 mod placement;
@@ -94,6 +95,10 @@ enum Bench {
     Controllers,
     /// Time of plans with 500 and with 15,000 pods, and the latency of other writes meanwhile
     Plan,
+    /// Time of a good release, and the requests that a bad one fails (needs root)
+    Rollouts,
+    /// Time until a deleted namespace with 500 objects answers again (needs root)
+    Undo,
     /// Time until a CustomResourceDefinition is established, and memory for each, with a thousand of them
     CustomResources,
     /// Latency of a write with twenty admission plugins, and with twenty policies in CEL
@@ -222,6 +227,8 @@ async fn run() -> anyhow::Result<()> {
         Bench::Rego => admission::rego::run().await?,
         Bench::Controllers => controllers::run().await?,
         Bench::Plan => plan::run(args.pods).await?,
+        Bench::Rollouts => tokio::task::spawn_blocking(mistakes::rollouts).await??,
+        Bench::Undo => tokio::task::spawn_blocking(mistakes::undo).await??,
         Bench::CustomResources => custom_resources::run().await?,
         Bench::ScaleFromZero => tokio::task::spawn_blocking(autoscaling::from_zero).await??,
         Bench::Autoscale => tokio::task::spawn_blocking(autoscaling::under_load).await??,
