@@ -40,7 +40,7 @@ view! {
         TEMPLATE template: PodTemplateSpec<'a> = "template";
         /// How pods of an old template are replaced.
         UPDATE_STRATEGY update_strategy: StatefulSetUpdateStrategy<'a> = "updateStrategy";
-        /// The claims that each pod gets as volumes; a larger size expands existing claims, other changes apply to new ones.
+        /// The claims that each pod gets as volumes; only their size can change, and a larger one expands the existing claims.
         VOLUME_CLAIM_TEMPLATES volume_claim_templates: List<'a, PersistentVolumeClaim<'a>> = "volumeClaimTemplates";
     }
     POD_MANAGEMENT_POLICY_ORDERED_READY = "OrderedReady";
