@@ -103,7 +103,10 @@ mod tests {
                 let object = json!({"apiVersion": "apps/v1", "kind": "Deployment",
                     "metadata": {"name": "a", "annotations": {key: value}},
                     "spec": {"selector": {"matchLabels": labels}, "template": template}});
-                manifest(object.to_string().as_bytes()).is_err()
+                let (document, _) = manifest(object.to_string().as_bytes()).unwrap();
+                let mut causes = super::Causes::default();
+                super::validate_client(None, &document, &mut causes);
+                !causes.0.is_empty()
             };
             assert_eq!([good, bad].map(is_refused), [false, true], "{key}");
         }

@@ -79,9 +79,9 @@ fn a_new_object_of_the_same_name_hides_the_deletion() {
 
 const TENANTS: [&str; 8] = [
     "DELETED secrets/a/revoked before user",
-    "DELETING persistentvolumeclaims/a/old earlier user",
+    "DELETING secrets/a/old earlier user",
     "DELETING namespaces//a first user",
-    "DELETED persistentvolumeclaims/a/old earlier plugin",
+    "DELETED secrets/a/old earlier plugin",
     "DELETED secrets/a/key inside plugin",
     "DELETED secrets/b/key beside plugin",
     "DELETED namespaces//a first plugin",
