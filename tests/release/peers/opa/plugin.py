@@ -47,6 +47,8 @@ class Plugin:
         done = subprocess.run(install, env=processes.environment, capture_output=True, text=True, check=False)
         if done.returncode:
             raise TrialError(f"the Gatekeeper plugin cannot be installed:\n{done.stderr[-2000:]}")
+        # A build of the plugin outlasts the server's patience with an idle connection.
+        self.server.connection.close()
         schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
         spec = {"crd": {"spec": {"names": {"kind": "Peer"}, "validation": {"openAPIV3Schema": schema}}}}
         template = {"apiVersion": "templates.gatekeeper.sh/v1", "kind": "ConstraintTemplate"}
