@@ -31,6 +31,8 @@ struct World {
     /// The leader gets no reports at these times since the release.
     silence: std::ops::Range<u64>,
     new_pods_refuse_until: u64,
+    /// Until then the proxy avoids the new pods, as on a silent node.
+    new_pods_away_until: u64,
     /// The images whose pods crash.
     crashing: &'static [&'static str],
 }
@@ -63,6 +65,7 @@ impl World {
             cost: 0,
             silence: 0..0,
             new_pods_refuse_until: 0,
+            new_pods_away_until: 0,
             crashing: &[],
         };
         world.settle();
@@ -230,7 +233,8 @@ impl World {
         let count = |set: &Object| usize::try_from(set.spec()["replicas"].as_u64().unwrap_or(0)).expect("small");
         let all: usize = self.sets().iter().map(count).sum();
         self.send_requests(STEP_MS / 2);
-        self.permille = Mark::permille(trial.percent, count(&set), all - count(&set));
+        let is_away = self.now_ms - self.released_ms < self.new_pods_away_until;
+        self.permille = Mark::permille(trial.percent, if is_away { 0 } else { count(&set) }, all - count(&set));
         self.send_requests(STEP_MS / 2);
 
         self.now_ms += STEP_MS;
@@ -336,6 +340,13 @@ fn late_reports_are_not_taken_for_a_lack_of_traffic() {
         quiet.silence = 0..silence;
         assert_eq!(quiet.release(), (String::new(), length));
     }
+}
+
+#[test]
+fn pods_that_get_no_requests_do_not_pass_before_the_loss_of_their_node_is_noticed() {
+    let mut world = World::under_traffic(1, 2, |is_new, _| if is_new { 1.0 } else { 0.0 });
+    world.new_pods_away_until = 60_000;
+    assert_eq!(world.release().0, "RequestsFail");
 }
 
 #[test]

@@ -20,6 +20,11 @@ const DOUBT: f64 = 10.0;
 /// A trial that is in doubt lasts this many times the patience.
 const PROLONGATION: u64 = 3;
 
+/// New pods without a good answer, while the old ones have given that many, may be on a dead node. Their trial lasts this many times
+/// the patience, in which the servers notice the loss.
+const STEADY_TRAFFIC: u64 = 10;
+const UNPROVEN_PROLONGATION: u64 = 9;
+
 /// The ways in which new pods may be worse: how many times as often as old pods they fail, and succeed.
 const ALTERNATIVES: [(f64, f64); 4] = [(2.0, 1.0), (5.0, 0.95), (20.0, 0.8), (100.0, 0.1)];
 
@@ -85,7 +90,14 @@ pub fn judge(
 
     // A new leader has no counts until the nodes report again.
     let is_in_doubt = has_no_counts || evidence >= DOUBT || (has_never_succeeded && drawn.old.succeeded > 0);
-    let is_over = elapsed >= if is_in_doubt { longest } else { patience_ms };
+    let is_unproven = drawn.new.succeeded == 0 && all.old.succeeded >= STEADY_TRAFFIC;
+    let limit = match (is_unproven, is_in_doubt) {
+        (true, _) => UNPROVEN_PROLONGATION * patience_ms,
+        (false, true) => longest,
+        (false, false) => patience_ms,
+    };
+
+    let is_over = elapsed >= limit;
     if has_settled && (is_over || is_good(drawn)) {
         Verdict::Passed
     } else {
