@@ -277,3 +277,23 @@ fn a_claim_gets_its_retained_volume_and_never_an_empty_one_or_that_of_another() 
         &["released for other claims"],
     );
 }
+
+#[test]
+fn a_claim_that_scaling_is_about_to_delete_stops_the_undo() {
+    let stage = TestServer::new();
+    let set = "{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {selector: {matchLabels: {app: db}},
+        persistentVolumeClaimRetentionPolicy: {whenScaled: Delete},
+        template: {metadata: {labels: {app: db}, finalizers: [example.com/held]}, spec: {containers: [{name: c, image: i}]}},
+        volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}]}}";
+    apply(&stage, "", set);
+    stage.until("get pod/db-0 -o name", |_| true);
+    stage.ok("scale sts/db --replicas=0");
+    stage.until(
+        "get pvc/data-db-0 -o jsonpath={.metadata.ownerReferences[*].kind}",
+        |kinds| kinds.contains("Pod"),
+    );
+
+    let refused = stage.run("undo sts/db");
+    assert_eq!(refused.code, 1, "{refused:?}");
+    assert_has(&refused.out, &["sampan undo pvc/data-db-0 -n default"]);
+}

@@ -70,14 +70,14 @@ enum Work {
 
 impl Work {
     /// Returns a refusal for each deleted claim that stays deleted, although a StatefulSet would need it.
-    fn empty_claims(&self, excerpt: &Excerpt, state: &Snapshot) -> Vec<UndoStep> {
-        let mut missing = stateful_sets::missing_claims(excerpt, state);
+    fn empty_claims(&self, namespace: &str, excerpt: &Excerpt, state: &Snapshot) -> Vec<UndoStep> {
+        let mut missing = stateful_sets::missing_claims(namespace, excerpt, state);
         let written = match self {
             Work::Change(reversal) => Vec::from_iter(reversal.rescaled()),
             Work::Deletion(restoration) => restoration.objects().collect(),
         };
         for (key, _) in &written {
-            missing.remove(key);
+            missing.remove(*key);
         }
 
         let sets = written.into_iter().filter(|(key, _)| key.resource == STATEFUL_SETS);
@@ -105,7 +105,7 @@ impl Undo {
         let (state, excerpt) = self.settled_excerpt(&who, &key, request.revision).await?;
         let target = selection::target(&excerpt, &key, request.revision)?;
         let mut work = self.prepare(&who, &excerpt, target, &state).await?;
-        let mut empty_claims = work.empty_claims(&excerpt, &state);
+        let mut empty_claims = work.empty_claims(&key.namespace, &excerpt, &state);
         let record = target.record.clone();
         drop((state, excerpt));
         let origin = rpc::Origin {

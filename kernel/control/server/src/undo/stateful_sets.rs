@@ -2,7 +2,7 @@
 use super::author::step;
 use crate::history::{Excerpt, retention};
 use sampan_api::{
-    Key, Object,
+    Key, Object, Selection,
     rpc::{UndoStep, undo_step::Outcome},
     storage,
     views::StatefulSetSpec,
@@ -12,23 +12,29 @@ use std::collections::BTreeSet;
 
 pub const STATEFUL_SETS: &str = "statefulsets.apps";
 
-/// Returns the deleted claims of today's namespaces whose names no claim has.
-pub fn missing_claims<'a>(excerpt: &'a Excerpt, state: &Snapshot) -> BTreeSet<&'a Key> {
+/// Returns the claims of a namespace that were deleted, or are about to be.
+pub fn missing_claims(namespace: &str, excerpt: &Excerpt, state: &Snapshot) -> BTreeSet<Key> {
     let claims = excerpt
         .entries
         .iter()
         .filter(|entry| entry.key.resource == storage::CLAIMS);
     let deleted = claims.filter(|entry| retention::is_deletion(&entry.record) && !entry.is_of_earlier_namespace);
-    let is_missing = |key: &&Key| {
-        state
-            .get(key)
-            .is_none_or(|live| live.metadata.deletion_timestamp.is_some())
+    let gone = deleted
+        .map(|entry| entry.key.clone())
+        .filter(|key| state.get(key).is_none());
+
+    // Scaling down gives a claim to its pod, which may end before the undo writes.
+    let is_ending = |claim: &Object| {
+        let meta = &claim.metadata;
+        meta.deletion_timestamp.is_some() || meta.owner_references.iter().any(|owner| owner.kind == "Pod")
     };
-    deleted.map(|entry| &entry.key).filter(is_missing).collect()
+    let live = Selection::within(storage::CLAIMS, namespace);
+    let ending = state.list(&live).filter(|(_, claim)| is_ending(claim));
+    gone.chain(ending.map(|(key, _)| key)).collect()
 }
 
 /// Returns a refusal for each of the missing claims that a pod of this StatefulSet would use.
-pub fn refusals(key: &Key, set: &Object, missing: &BTreeSet<&Key>) -> Vec<UndoStep> {
+pub fn refusals(key: &Key, set: &Object, missing: &BTreeSet<Key>) -> Vec<UndoStep> {
     let spec = set.field_value("spec");
     let spec = StatefulSetSpec::new(&spec);
     let first = spec.ordinals().start();
@@ -41,10 +47,13 @@ pub fn refusals(key: &Key, set: &Object, missing: &BTreeSet<&Key>) -> Vec<UndoSt
         claim.namespace == key.namespace && prefixes.filter_map(ordinal_of).any(|one| ordinals.contains(&one))
     };
 
-    let why = format!(
-        "it was deleted separately, so the StatefulSet {} would start with an empty one: undo that deletion first",
-        key.name
-    );
-    let used = missing.iter().copied().filter(|claim| is_used(claim));
-    used.map(|claim| step(Some(claim), Outcome::Refused, &why)).collect()
+    let refusal = |claim: &Key| {
+        let why = format!(
+            "it is deleted or about to be, so the StatefulSet {} would start with an empty one. Once it is gone, run `sampan undo \
+             pvc/{} -n {}`, and repeat this command",
+            key.name, claim.name, claim.namespace
+        );
+        step(Some(claim), Outcome::Refused, why)
+    };
+    missing.iter().filter(|claim| is_used(claim)).map(refusal).collect()
 }
