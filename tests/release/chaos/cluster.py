@@ -85,12 +85,12 @@ class Host(Machine):
 
 
 class Cluster:
-    def __init__(self, binary: Path, scratch: Path, logs: Path, *, timed: bool) -> None:
+    def __init__(self, binary: Path, scratch: Path, logs: Path, *, timed: bool, machines: int = 5) -> None:
         self.scratch, self.logs, self.timed = scratch, logs, timed
         # Seconds after which a wait for an event counts as a hang.
         self.timeout = 90 if timed else 300
         self.builds = (binary, scratch / "sampan")
-        self.hosts = [Host(number, scratch, logs, binary) for number in range(1, 6)]
+        self.hosts = [Host(number, scratch, logs, binary) for number in range(1, machines + 1)]
         self.servers, self.nodes = self.hosts[:3], self.hosts[3:]
         # The server that the client asks.
         self.server = self.servers[0]
@@ -102,7 +102,7 @@ class Cluster:
         await asyncio.gather(copy, *(host.boot() for host in self.hosts))
 
     async def start(self) -> None:
-        if "--store-secrets" in await run(self.builds[0], "up", "--help"):
+        if self.nodes and "--store-secrets" in await run(self.builds[0], "up", "--help"):
             self.nodes[-1].flags.append("--store-secrets")
         first = self.servers[0]
         await first.start("up", "--listen", f"{first.address}:7443")

@@ -84,6 +84,7 @@ class Machine:
         self.address = f"10.233.0.1{number}"
         self.mac = f"02:00:00:00:00:1{number}"
         self.disk = scratch / self.name
+        self.disk_size = "2G"
         self.data = self.disk / "data"
         # The IDs of all pods and keepers seen here. Their cgroups are the only part of a machine outside its namespaces.
         self.pods: set[str] = set()
@@ -103,7 +104,7 @@ class Machine:
     async def boot(self) -> None:
         if not self.disk.exists():
             self.disk.mkdir()
-            await run("mkfs.ext4", "-q", "-m0", "-E", "lazy_journal_init=1", f"{self.disk}.img", "2G")
+            await run("mkfs.ext4", "-q", "-m0", "-E", "lazy_journal_init=1", f"{self.disk}.img", self.disk_size)
         self.disk.with_suffix(".boot").write_text(f"{uuid.uuid4()}\n")
         namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child"]
         self._unshare, pid = await start_shell("unshare", *namespaces, "bash", "-ec", INIT, "init", self.disk)

@@ -93,9 +93,9 @@ fn follow_guide(subject: &str) {
 #[test]
 fn each_example_works_as_written() {
     let entries = fs::read_dir(root().join("examples")).unwrap().flatten();
-    // The federation needs four clusters, and has its test in `multi_node`.
-    let has_one_cluster = |entry: &fs::DirEntry| entry.path().is_dir() && entry.file_name() != "federation";
-    let examples: Vec<_> = entries.filter(has_one_cluster).collect();
+    // These need several machines, and have their tests in `multi_node` and `tests/release/database`.
+    let is_elsewhere = |entry: &fs::DirEntry| ["federation", "postgres"].iter().any(|name| entry.file_name() == *name);
+    let examples = Vec::from_iter(entries.filter(|entry| entry.path().is_dir() && !is_elsewhere(entry)));
     assert!(!examples.is_empty());
     for example in examples {
         println!("{}", example.path().display());
