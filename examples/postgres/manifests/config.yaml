@@ -36,11 +36,7 @@ data:
   # How the database is created. Later, change what is below `dcs` with `patronictl edit-config`.
   bootstrap.yaml: |
     bootstrap:
-      initdb:
-        - data-checksums
-        - encoding: UTF8
-        # Patroni 4.0 writes an invalid value here until the first standby arrives, and PostgreSQL then keeps this one.
-        - set: synchronous_standby_names=*
+      initdb: [data-checksums, {encoding: UTF8}]
       post_bootstrap: psql --no-psqlrc --set ON_ERROR_STOP=1 --file /etc/patroni/bootstrap.sql
       dcs:
         # A primary is replaced `ttl` seconds after its last sign of life. Patroni allows no less than 20.
@@ -70,6 +66,9 @@ data:
     set log_min_error_statement = panic;
     create role app login password :'password';
     create database app owner app;
+    -- Commits must wait for the very first standby, too. Until then Patroni 4.0 writes an invalid value, so this one stays.
+    \! echo "synchronous_standby_names = '*'" >>/var/lib/postgresql/data/postgresql.base.conf
+    select pg_reload_conf();
 
   # Only the first member may create a database. So an empty member cannot get ahead of one that is restored from a backup.
   start.sh: |
