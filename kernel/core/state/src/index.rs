@@ -4,6 +4,7 @@ use crate::{
     claims::{self, Claims},
     custom_kinds::CustomKinds,
     grants::Grants,
+    involved_objects::{EVENTS, InvolvedObjects},
     lookup::Lookup,
     node_volumes::NodeVolumes,
     priority,
@@ -39,6 +40,7 @@ pub struct Index {
     usage: HashMap<Arc<str>, ResourceList>,
     /// Bound pods by their nodes, also finished ones.
     pub(crate) pods: Lookup,
+    pub(crate) involved_objects: InvolvedObjects,
     pub(crate) volumes: NodeVolumes,
     pub(crate) claims: Claims,
     pub(crate) custom_kinds: CustomKinds,
@@ -74,6 +76,7 @@ impl Index {
                     self.pods.change(key, old, new);
                 }
             }
+            EVENTS => self.involved_objects.change(key, before, after),
             storage::ATTACHMENTS => self.volumes.change_attachment(key, before, after),
             claims::RESOURCE => self.claims.change(key, before, after),
             definition::RESOURCE => self.custom_kinds.change(key, after),

@@ -15,6 +15,7 @@ mod grants;
 mod history;
 mod idempotency;
 mod index;
+mod involved_objects;
 mod levels;
 mod log;
 mod lookup;

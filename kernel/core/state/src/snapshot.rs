@@ -3,7 +3,7 @@
 //! Keeps the invariant S5 of `docs/internals/state.md`.
 mod indexed;
 
-use crate::{claims::Claim, index::Index, static_blobs};
+use crate::{claims::Claim, index::Index, involved_objects, static_blobs};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use imbl::{OrdMap, Vector};
@@ -195,7 +195,7 @@ impl Snapshot {
             .map(|(key, object)| (key.clone(), object.clone()))
     }
 
-    /// Returns the keys that may be selected, for the selections of which each node has its own.
+    /// Returns the keys that may be selected, for the selections of which each node or each object has its own.
     fn indexed_keys(&self, selection: &Selection) -> Option<Vec<Key>> {
         let Selection {
             resource,
@@ -207,6 +207,12 @@ impl Snapshot {
         match (fields.name(), fields.demanded("spec.nodeName")) {
             (Some(name), _) if is_name_unique => Some(vec![Key::new(resource, namespace, name)]),
             (_, Some(node)) if resource == "pods" && !node.is_empty() => Some(self.pods_on(node).cloned().collect()),
+            _ if resource == involved_objects::EVENTS => {
+                let name = fields
+                    .demanded(involved_objects::NAME_FIELD)
+                    .filter(|name| !name.is_empty())?;
+                Some(self.index.involved_objects.keys(namespace, name))
+            }
             _ => None,
         }
     }
@@ -296,4 +302,48 @@ impl Snapshot {
 /// Returns the digest that identifies a blob: `sha256:` and 64 hexadecimal digits.
 pub fn digest_of(bytes: &[u8]) -> String {
     format!("sha256:{}", HEXLOWER.encode(&Sha256::digest(bytes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::rpc;
+    use serde_json::json;
+
+    fn event(kind: &str, name: &str) -> Option<Arc<Object>> {
+        let about = json!({"kind": kind, "name": name});
+        Some(Arc::new(Object::default().with_field("involvedObject", &about)))
+    }
+
+    /// Returns the names of the selected Events, and the number of objects that the list has visited.
+    fn list(state: &Snapshot, namespace: &str, fields: &str) -> (String, usize) {
+        let selection = rpc::Selection::within("events", namespace).with_fields(fields.to_owned());
+        let selection = Selection::try_from(&selection).unwrap();
+        let names = Vec::from_iter(state.list(&selection).map(|(key, _)| key.name.to_string()));
+        let visited = state.indexed_keys(&selection).map_or(state.len(), |keys| keys.len());
+        (names.join(" "), visited)
+    }
+
+    #[test]
+    fn a_list_of_the_events_of_one_object_visits_only_those_of_its_name() {
+        let key = |namespace, name: &str| Key::new("events", namespace, name);
+        let mut state = Snapshot::default();
+        for number in 0..100 {
+            state.put(&key("a", &format!("e{number}")), event("Pod", &format!("p{number}")));
+        }
+        state.put(&key("a", "service"), event("Service", "p7"));
+        state.put(&key("b", "b7"), event("Pod", "p7"));
+
+        let about = "involvedObject.kind=Pod,involvedObject.name=p7";
+        assert_eq!(list(&state, "a", about), ("e7".to_owned(), 2));
+        assert_eq!(list(&state, "", about), ("e7 b7".to_owned(), 3));
+        assert_eq!(list(&state, "b", "involvedObject.name!=p1").0, "b7");
+
+        state.put(&key("a", "e8"), event("Pod", "p7"));
+        state.put(&key("a", "e7"), None);
+        state.put(&key("a", "nameless"), Some(Arc::default()));
+        assert_eq!(list(&state, "a", about), ("e8".to_owned(), 2));
+        assert_eq!(list(&state, "a", "involvedObject.name=p8"), (String::new(), 0));
+        assert_eq!(list(&state, "a", "involvedObject.name=").0, "nameless");
+    }
 }
