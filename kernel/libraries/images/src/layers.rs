@@ -6,7 +6,7 @@
 use crate::{
     error::{ImageError, Result, blocking},
     store::{ActivePull, Arrival, BlobReader, Inner, Store, inspect::Layer},
-    unpack::{Tree, UnpackLimits, write_layer},
+    unpack::{UnfinishedLayer, UnpackLimits, write_layer},
 };
 use futures::{FutureExt, StreamExt, stream};
 use std::{fs, io::Read, path::PathBuf, sync::Arc};
@@ -18,7 +18,7 @@ const MAX_PARALLEL: usize = 4;
 
 /// A layer whose files are written, but not in their place yet.
 struct Written {
-    tree: Tree,
+    files: UnfinishedLayer,
     aside: TempDir,
     _flight: OwnedMutexGuard<()>,
 }
@@ -79,17 +79,17 @@ impl Written {
         fs::create_dir(&target).map_err(|error| ImageError::io("creating", &target, error))?;
         let what = format!("layer {}", layer.blob.digest);
         let meter = inner.blobs.reserve.meter(&inner.root.join("layers"));
-        let (tree, diff_id) = write_layer(source, &target, &UnpackLimits::default(), meter, &what)?;
+        let (files, diff_id) = write_layer(source, &target, &UnpackLimits::default(), meter, &what)?;
         layer.check_diff_id(diff_id)?;
         Ok(Written {
-            tree,
+            files,
             aside,
             _flight: flight,
         })
     }
 
     fn place(self, path: PathBuf, below: &[PathBuf]) -> Result<()> {
-        self.tree.finish(below)?;
+        self.files.finish(below)?;
         let renamed = fs::rename(self.aside.path().join("it"), &path);
         renamed.map_err(|error| ImageError::io("placing", &path, error))?;
         let parent = path.parent().unwrap_or(&path);

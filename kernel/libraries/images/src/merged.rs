@@ -15,9 +15,23 @@ use crate::files::LocalFile;
 /// Most links in one path, as in Linux.
 const MAX_LINKS: usize = 40;
 
+/// The attribute of a directory that hides the layers below it.
+#[cfg(target_os = "linux")]
+pub(crate) const OPAQUE: &str = "trusted.overlay.opaque";
+
 /// Returns the regular file at `path`, or None if there is nothing. Links are followed within the image. `lowers` are
 /// the layers, topmost first.
 pub(crate) fn find(lowers: &[PathBuf], path: &Path) -> io::Result<Option<LocalFile>> {
+    resolve(lowers, path, true)
+}
+
+/// As [`find`], but the last component must not be a link.
+#[cfg(target_os = "linux")]
+pub(crate) fn find_unfollowed(lowers: &[PathBuf], path: &Path) -> io::Result<Option<LocalFile>> {
+    resolve(lowers, path, false)
+}
+
+fn resolve(lowers: &[PathBuf], path: &Path, follows_last: bool) -> io::Result<Option<LocalFile>> {
     let reversed = |path: &Path| path.iter().rev().map(OsString::from).collect::<Vec<_>>();
     let all: Vec<&Path> = lowers.iter().map(PathBuf::as_path).collect();
     let mut left = reversed(path);
@@ -41,7 +55,7 @@ pub(crate) fn find(lowers: &[PathBuf], path: &Path) -> io::Result<Option<LocalFi
 
             if kind.is_dir() {
                 walked.push((path, layers));
-            } else if kind.is_symlink() {
+            } else if kind.is_symlink() && (follows_last || !left.is_empty()) {
                 links += 1;
                 if links > MAX_LINKS {
                     return Err(Errno::LOOP.into());
@@ -75,9 +89,16 @@ fn visible<'a>(layers: &[&'a Path], path: &Path) -> io::Result<Option<(FileType,
             break;
         }
         #[cfg(target_os = "linux")]
-        if crate::unpack::is_opaque_layer(&entry) {
+        if is_opaque(&entry) {
             break;
         }
     }
     Ok(found)
+}
+
+/// Returns true if the directory hides the layers below it.
+#[cfg(target_os = "linux")]
+pub(crate) fn is_opaque(directory: &Path) -> bool {
+    let mut value = [0; 1];
+    rustix::fs::getxattr(directory, OPAQUE, &mut value).is_ok_and(|count| value[..count] == *b"y")
 }

@@ -14,7 +14,7 @@ use crate::{
         Inner, Lease, Store,
         inspect::{Content, Inspected, Layer, Module, each_item},
     },
-    unpack::{Item, is_opaque_layer},
+    unpack::Item,
 };
 use std::{
     collections::BTreeMap,
@@ -221,7 +221,7 @@ impl Store {
     async fn unpack_all(&self, layers: &[Layer]) -> Result<Vec<PathBuf>> {
         let mut lowers = self.unpack_layers(layers, None).await?;
         // Overlayfs ignores an opaque root directory, so the layers below it are left out instead.
-        if let Some(opaque) = lowers.iter().position(|lower| is_opaque_layer(lower)) {
+        if let Some(opaque) = lowers.iter().position(|lower| crate::merged::is_opaque(lower)) {
             lowers.truncate(opaque + 1);
         }
         Ok(lowers)

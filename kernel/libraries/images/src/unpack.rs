@@ -10,6 +10,7 @@ mod normalize;
 mod path;
 #[cfg(target_os = "linux")]
 mod read_ahead;
+mod sparse;
 #[cfg(target_os = "linux")]
 mod tree;
 
@@ -36,14 +37,13 @@ use {
     path::Whiteout,
     read_ahead::ReadAhead,
     std::path::{Path, PathBuf},
+    tree::{Allowance, Tree},
 };
 
 #[cfg(target_os = "linux")]
 pub(crate) use listing::extract_with;
 pub use listing::list_archive;
 pub(crate) use listing::{extract, merge};
-#[cfg(target_os = "linux")]
-pub(crate) use tree::{Tree, is_opaque as is_opaque_layer};
 
 /// The space that an entry takes beside its content: a directory's block, or the rest of a file's last one.
 #[cfg(target_os = "linux")]
@@ -74,8 +74,8 @@ type TarStream = Normalized<Budgeted<HashingReader<Box<dyn Read>>>>;
 
 /// Unpacks a layer into `target`, an empty directory, and returns the digest of the uncompressed tar (the diff id). The
 /// layer may be plain, gzip or zstd. `lowers` are the layers below it, topmost first: directories without an entry of
-/// their own get the owner and mode that they have there. `what` names the layer in errors. Needs root. Blocks. After
-/// an error the caller must remove the partly filled target.
+/// their own get the owner and mode that they have there, and hard links may lead there.
+/// `what` names the layer in errors. Needs root. Blocks. After an error the caller must remove the partly filled target.
 ///
 /// # Errors
 /// [`ImageError::UnsafeEntry`], [`ImageError::TooLarge`], [`ImageError::Malformed`], [`ImageError::NoSpace`].
@@ -88,12 +88,27 @@ pub fn unpack_layer(
     what: &str,
 ) -> Result<Digest> {
     let meter = Reserve::default().meter(target);
-    let (tree, diff_id) = write_layer(Box::new(source), target, limits, meter, what)?;
-    tree.finish(lowers)?;
+    let (layer, diff_id) = write_layer(Box::new(source), target, limits, meter, what)?;
+    layer.finish(lowers)?;
     Ok(diff_id)
 }
 
-/// Does the part of [`unpack_layer`] that needs no layer below. [`Tree::finish`] does the rest.
+/// A layer whose entries are written.
+#[cfg(target_os = "linux")]
+pub(crate) struct UnfinishedLayer {
+    tree: Tree,
+    allowance: Allowance,
+}
+
+#[cfg(target_os = "linux")]
+impl UnfinishedLayer {
+    /// Takes what the layer needs from those below, topmost first, and syncs it.
+    pub(crate) fn finish(self, lowers: &[PathBuf]) -> Result<()> {
+        self.tree.finish(lowers, self.allowance)
+    }
+}
+
+/// Does the part of [`unpack_layer`] that needs no layer below. [`UnfinishedLayer::finish`] does the rest.
 #[cfg(target_os = "linux")]
 pub(crate) fn write_layer(
     source: Box<dyn Read + Send>,
@@ -101,18 +116,20 @@ pub(crate) fn write_layer(
     limits: &UnpackLimits,
     mut meter: Meter,
     what: &str,
-) -> Result<(Tree, Digest)> {
+) -> Result<(UnfinishedLayer, Digest)> {
     let tar = ReadAhead::start(decoder(source, what)?);
     let tar = tar.map_err(|error| ImageError::io("starting a thread for", target, error))?;
     let (mut archive, budget) = archive_of_tar(Box::new(tar), limits);
     let mut tree = Tree::open(target, limits.depth)?;
     let walk = walk(&mut archive, &budget, limits, what, &mut |path, entry, attributes| {
         meter.spend(ENTRY_BYTES)?;
-        let mut spend = |bytes| budget.spend_file_bytes(bytes).and_then(|()| meter.spend(bytes));
-        place(&mut tree, path, entry, attributes, &mut spend)
+        place(&mut tree, path, entry, attributes, &mut |bytes| meter.spend(bytes))
     });
     budget.explain(walk, what)?;
-    Ok((tree, finish(archive, &budget, what)?))
+
+    let bytes = budget.file_bytes_left();
+    let allowance = Allowance { bytes, meter };
+    Ok((UnfinishedLayer { tree, allowance }, finish(archive, &budget, what)?))
 }
 
 /// The content of a path in an archive.
@@ -228,6 +245,9 @@ fn walk(
         if count > limits.entries {
             return Err(ImageError::too_large(what, format!("{} entries", limits.entries)));
         }
+
+        // The holes of a sparse file take time even if nobody writes them.
+        budget.spend_file_bytes(entry.size(), what)?;
 
         let kind = entry.header().entry_type();
         if kind == EntryType::XGlobalHeader {

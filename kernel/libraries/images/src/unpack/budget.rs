@@ -52,15 +52,20 @@ impl Budget {
         result
     }
 
-    /// Counts written bytes, which for a sparse file are more than those read.
-    pub(super) fn spend_file_bytes(&self, count: u64) -> Result<()> {
+    /// Counts the size of a file, which for a sparse one is more than the bytes read.
+    pub(super) fn spend_file_bytes(&self, count: u64, what: &str) -> Result<()> {
         match self.0.file_left.get().checked_sub(count) {
             Some(left) => {
                 self.0.file_left.set(left);
                 Ok(())
             }
-            None => Err(self.exhausted("files")),
+            None => Err(self.exhausted(what)),
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    pub(super) fn file_bytes_left(&self) -> u64 {
+        self.0.file_left.get()
     }
 
     /// Replaces an error of the tar crate by the limit that caused it.

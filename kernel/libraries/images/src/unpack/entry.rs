@@ -10,7 +10,7 @@ use super::{ExtendedAttributes, keeps_attribute, normalize::ATTRIBUTE};
 use crate::error::{ImageError, Result};
 
 /// Linux's limit in bytes of a file's extended attributes.
-const MAX_ATTRIBUTES: usize = 64 << 10;
+pub(super) const MAX_ATTRIBUTES: usize = 64 << 10;
 
 /// Metadata of an entry.
 #[derive(Clone, Debug)]
@@ -72,14 +72,6 @@ impl Attributes {
     /// Takes the exact time or an extended attribute from a pax record.
     fn add_record(&mut self, record: &PaxExtension<'_>, name: &[u8]) -> Result<()> {
         let Ok(key) = record.key() else { return Ok(()) };
-        if key.starts_with("GNU.sparse.") {
-            // Its content starts with a map of the holes, which must not become part of the file.
-            return Err(ImageError::unsafe_entry(
-                name,
-                "it is a sparse file in pax format; pack it without -S",
-            ));
-        }
-
         if key == "mtime"
             && let Some(time) = record.value().ok().and_then(parse_time)
         {

@@ -36,7 +36,7 @@ pub fn list_archive(file: &LocalFile) -> Result<Option<Vec<(PathBuf, FileEntry)>
     if !is_archive(file, &what)? {
         return Ok(None);
     }
-    let entries = list(&Arc::new(file.clone()), &what)?.into_iter();
+    let entries = list(&Arc::new(file.clone()), &Files::new(), &what)?.into_iter();
     let entries = entries.filter(|(path, _)| !path.is_root());
     Ok(Some(entries.map(|(path, entry)| (to_path(&path), entry)).collect()))
 }
@@ -70,7 +70,7 @@ fn is_archive(file: &LocalFile, what: &str) -> Result<bool> {
 
 /// Puts a layer on top of the files of the layers below it.
 pub(crate) fn merge(layer: &LocalFile, what: &str, files: &mut Files) -> Result<()> {
-    let entries = list(&Arc::new(layer.clone()), what)?;
+    let entries = list(&Arc::new(layer.clone()), files, what)?;
     // A whiteout hides only what the layers below have, so its place in the archive does not matter.
     for (path, _) in &entries {
         match path.whiteout()? {
@@ -113,7 +113,8 @@ fn add(files: &mut Files, path: PathBuf, entry: FileEntry) {
     files.insert(path, entry);
 }
 
-fn list(source: &Arc<LocalFile>, what: &str) -> Result<Vec<(EntryPath, FileEntry)>> {
+/// `below` has the files of the layers below, to which hard links may lead.
+fn list(source: &Arc<LocalFile>, below: &Files, what: &str) -> Result<Vec<(EntryPath, FileEntry)>> {
     let limits = UnpackLimits::default();
     let (mut tar, budget) = archive(source.open()?, &limits, what)?;
     let mut found: Vec<(EntryPath, FileEntry)> = Vec::new();
@@ -126,9 +127,10 @@ fn list(source: &Arc<LocalFile>, what: &str) -> Result<Vec<(EntryPath, FileEntry
             let target = entry
                 .link_name_bytes()
                 .ok_or_else(|| refuse("a hard link without a target"))?;
-            let target = EntryPath::parse_target(&target)?.join();
-            let first = targets.get(&target).and_then(|position| found.get(*position));
-            let (_, file) = first.ok_or_else(|| refuse("a hard link to a file that does not come before it"))?;
+            let target = EntryPath::parse_target(&target)?;
+            let own = targets.get(&target.join()).map(|position| &found[*position].1);
+            let file = own.or_else(|| below.get(&to_path(&target)).filter(|file| !file.is_directory()));
+            let file = file.ok_or_else(|| refuse("a hard link to a file that does not come before it"))?;
             file.clone()
         } else {
             FileEntry {
@@ -222,8 +224,6 @@ fn extract_from(
     let mut left = wanted.len();
     let walked = walk(&mut tar, &budget, &limits, &what, &mut |_, entry, _| {
         if let Some(target) = wanted.get(&index) {
-            // A sparse file is larger than its part of the archive.
-            budget.spend_file_bytes(entry.size())?;
             spend(entry.size())?;
             write(entry, target)?;
             left -= 1;

@@ -1,15 +1,18 @@
-//! Rewrites what Go's reader of tars accepts and the tar crate does not: pax records with a line feed in their value, and
-//! an archive that ends without the padding of its last file.
+//! Rewrites what Go's reader of tars accepts and the tar crate does not: pax records with a line feed in their value, sparse
+//! files in the pax format, and an archive that ends without the padding of its last file.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     io::{self, Cursor, Read},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tar::{EntryType, GnuExtSparseHeader, GnuHeader, Header};
 
-use super::budget::MAX_METADATA;
+use super::{
+    budget::MAX_METADATA,
+    sparse::{self, Extent, SparseFile},
+};
 
 /// Prefix of the pax records of extended attributes. [`Normalized`] encodes their values in base64.
 pub(super) const ATTRIBUTE: &str = "SCHILY.xattr.";
@@ -27,6 +30,13 @@ pub(super) struct Normalized<R> {
     padding: u64,
     /// The size that a pax record gives the next file.
     next_size: Option<u64>,
+    /// Set if pax records say that the next file is sparse. It is returned as a regular one.
+    next_sparse: Option<SparseFile>,
+    /// The zeros that come before `content`, and the rest of the sparse file.
+    hole: u64,
+    extents: VecDeque<Extent>,
+    /// The padding of a sparse file's stored data, which is dropped.
+    stored_padding: u64,
 }
 
 impl<R: Read> Normalized<R> {
@@ -38,6 +48,10 @@ impl<R: Read> Normalized<R> {
             content: 0,
             padding: 0,
             next_size: None,
+            next_sparse: None,
+            hole: 0,
+            extents: VecDeque::new(),
+            stored_padding: 0,
         }
     }
 
@@ -68,6 +82,9 @@ impl<R: Read> Normalized<R> {
 
     /// Reads a header. One that is invalid is left to the tar crate, which says why.
     fn header(&mut self) -> io::Result<Vec<u8>> {
+        let stored_padding = std::mem::take(&mut self.stored_padding);
+        self.up_to(stored_padding)?;
+
         let block = self.up_to(BLOCK)?;
         if block.len() as u64 != BLOCK {
             return Ok(block);
@@ -84,24 +101,51 @@ impl<R: Read> Normalized<R> {
             }
             EntryType::XHeader | EntryType::GNULongName | EntryType::GNULongLink => {}
             EntryType::XGlobalHeader => self.next_size = None,
-            _ => size = self.next_size.take().unwrap_or(size),
+            _ => {
+                size = self.next_size.take().unwrap_or(size);
+                if let Some(file) = self.next_sparse.take() {
+                    self.begin_sparse(file, kind, size)?;
+                    return Ok(block);
+                }
+            }
         }
         self.in_sparse_map = kind.is_gnu_sparse() && header.as_gnu().is_some_and(GnuHeader::is_extended);
         (self.content, self.padding) = (size, padding_of(size));
         Ok(block)
     }
 
+    /// Prepares the content of a sparse file that has `stored` bytes in the archive.
+    fn begin_sparse(&mut self, file: SparseFile, kind: EntryType, stored: u64) -> io::Result<()> {
+        if !matches!(kind, EntryType::Regular | EntryType::Continuous) {
+            return Err(io::Error::other("an entry that is no regular file is marked as sparse"));
+        }
+        let hole = padding_of(file.size);
+        self.extents = file.extents(&mut self.inner, stored)?;
+        self.extents.push_back(Extent { hole, data: 0 });
+        self.stored_padding = padding_of(stored);
+        Ok(())
+    }
+
     /// Returns entries that say what the pax records say, with no line feed within a record.
     fn rewrite(&mut self, text: &[u8]) -> io::Result<Vec<u8>> {
         let records = records(text).ok_or_else(|| io::Error::other("malformed pax extension"))?;
+        let sparse = SparseFile::of(&records)?;
+        // The last record of a key counts.
+        let mut records = BTreeMap::from_iter(records);
         let size = records.get(b"size".as_slice());
         self.next_size = size.and_then(|size| str::from_utf8(size).ok()?.parse().ok());
+
+        let real_size = sparse.as_ref().map(|file| file.size.to_string());
+        let real_name = sparse.as_ref().and_then(|file| file.name.as_deref());
+        records.extend(real_size.iter().map(|size| (b"size".as_slice(), size.as_bytes())));
+        records.extend(real_name.map(|name| (b"path".as_slice(), name)));
+
         let mut entries = Vec::<u8>::new();
         let mut kept = Vec::<u8>::new();
         for (key, value) in records {
             let has_line_feed = value.contains(&b'\n');
             match key {
-                _ if key.contains(&b'\n') => {}
+                _ if key.contains(&b'\n') || key.starts_with(sparse::PREFIX) => {}
                 _ if key.starts_with(ATTRIBUTE.as_bytes()) => {
                     kept.extend(record(key, STANDARD.encode(value).as_bytes()));
                 }
@@ -113,6 +157,7 @@ impl<R: Read> Normalized<R> {
             }
         }
         entries.extend(entry(EntryType::XHeader, &kept));
+        self.next_sparse = sparse;
         Ok(entries)
     }
 }
@@ -123,8 +168,18 @@ impl<R: Read> Read for Normalized<R> {
         if count > 0 || buffer.is_empty() {
             return Ok(count);
         }
+        while (self.hole, self.content) == (0, 0)
+            && let Some(extent) = self.extents.pop_front()
+        {
+            (self.hole, self.content) = (extent.hole, extent.data);
+        }
+
         let next = if self.in_sparse_map {
             self.sparse_map()?
+        } else if self.hole > 0 {
+            let count = io::repeat(0).take(self.hole).read(buffer)?;
+            self.hole -= count as u64;
+            return Ok(count);
         } else if self.content > 0 {
             let count = self.inner.by_ref().take(self.content).read(buffer)?;
             self.content -= count as u64;
@@ -143,16 +198,16 @@ fn padding_of(size: u64) -> u64 {
     (BLOCK - size % BLOCK) % BLOCK
 }
 
-/// Parses records of the form `LENGTH KEY=VALUE\n`. The last of a key counts.
-fn records(mut text: &[u8]) -> Option<BTreeMap<&[u8], &[u8]>> {
-    let mut found = BTreeMap::new();
+/// Parses records of the form `LENGTH KEY=VALUE\n`.
+fn records(mut text: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
+    let mut found = Vec::new();
     while !text.is_empty() {
         let space = text.iter().position(|byte| *byte == b' ')?;
         let length: usize = str::from_utf8(&text[..space]).ok()?.parse().ok()?;
         let (whole, rest) = text.split_at_checked(length)?;
         let pair = whole.get(space + 1..)?.strip_suffix(b"\n")?;
         let equals = pair.iter().position(|byte| *byte == b'=')?;
-        found.insert(&pair[..equals], &pair[equals + 1..]);
+        found.push((&pair[..equals], &pair[equals + 1..]));
         text = rest;
     }
     Some(found)

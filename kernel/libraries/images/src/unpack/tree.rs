@@ -1,6 +1,7 @@
 //! Creates files for untrusted archive entries. Linux resolves every path with `RESOLVE_IN_ROOT`, so a link leads where
 //! it does in the container and never out of the directory. The last component is never followed.
 
+mod hard_links;
 mod lookup;
 
 use std::{
@@ -13,24 +14,28 @@ use std::{
 
 use rustix::{
     fs::{
-        AtFlags, FileType, Mode, OFlags, XattrFlags, chmodat, chownat, fchmod, fchown, fgetxattr, fsetxattr, fstat,
-        futimens, linkat, makedev, mknodat, open, openat, symlinkat, syncfs, utimensat,
+        AtFlags, FileType, Mode, OFlags, XattrFlags, chmodat, chownat, fchmod, fchown, fsetxattr, fstat, futimens,
+        makedev, mknodat, open, openat, symlinkat, syncfs, utimensat,
     },
     io::Errno,
 };
 use tar::EntryType;
 
 use super::{entry::Attributes, path::EntryPath};
-use crate::error::{ImageError, Result};
+use crate::{
+    error::{ImageError, Result},
+    merged::OPAQUE,
+};
+pub(super) use hard_links::Allowance;
+use hard_links::Copies;
 use lookup::is_directory;
 
 const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
-const OPAQUE: &str = "trusted.overlay.opaque";
 /// Size in bytes of the buffer for content.
 const CHUNK: usize = 128 << 10;
 
 /// The directory into which a layer is unpacked.
-pub(crate) struct Tree {
+pub(super) struct Tree {
     root: OwnedFd,
     path: PathBuf,
     /// The directories without an entry of their own, by inode. They get their attributes once the layers below are complete.
@@ -42,6 +47,7 @@ pub(crate) struct Tree {
     /// Times of directories, which are set after all entries were written.
     times: HashMap<Vec<u8>, Attributes>,
     buffer: Vec<u8>,
+    copies: Copies,
 }
 
 impl Tree {
@@ -54,6 +60,7 @@ impl Tree {
             last: None,
             times: HashMap::new(),
             buffer: vec![0; CHUNK],
+            copies: Copies::default(),
         };
         tree.note_implied(&EntryPath::parse(b"", 0)?)?;
         Ok(tree)
@@ -112,15 +119,7 @@ impl Tree {
         }
         self.buffer = buffer;
 
-        let set = || {
-            // Changing the owner clears the setuid bit and capabilities, so these are set afterwards.
-            let (uid, gid) = attributes.owner();
-            fchown(&file, uid, gid)?;
-            fchmod(&file, Mode::from_raw_mode(attributes.mode))?;
-            set_extended(&file, attributes)?;
-            futimens(&file, &attributes.times())
-        };
-        set().map_err(|errno| self.failed("setting attributes of", path, errno))
+        set_attributes(&file, attributes).map_err(|errno| self.failed("setting attributes of", path, errno))
     }
 
     /// Creates a symbolic link. Its target is resolved in the container, not here.
@@ -134,41 +133,6 @@ impl Tree {
             utimensat(parent, &name, &attributes.times(), AtFlags::SYMLINK_NOFOLLOW)
         };
         make().map_err(|errno| self.failed("linking", path, errno))
-    }
-
-    /// Creates a hard link to a file of this layer.
-    pub(super) fn hard_link(&mut self, path: &EntryPath, target: &[u8]) -> Result<()> {
-        let shown = String::from_utf8_lossy(&target[..target.len().min(256)]).into_owned();
-        let refuse = |reason: &str| {
-            let reason = format!("a hard link to {shown:?}, {reason}");
-            ImageError::unsafe_entry(&path.join(), reason)
-        };
-
-        let clean = EntryPath::parse_target(target).map_err(|_| refuse("which leads out of the layer"))?;
-        let Some((target_parent, target_name)) = clean.split() else {
-            return Err(refuse("which is the root directory"));
-        };
-        if clean == *path {
-            return Err(refuse("which is itself"));
-        }
-        let target_dir = self.open_directory(&target_parent).map_err(|errno| match errno {
-            Errno::LOOP => refuse("whose path has a loop of symbolic links"),
-            _ => refuse("which this layer does not have"),
-        })?;
-
-        let name = self.clear(path)?;
-        let linked = linkat(
-            &target_dir,
-            OsStr::from_bytes(target_name),
-            self.parent(),
-            &name,
-            AtFlags::empty(),
-        );
-        linked.map_err(|errno| match errno {
-            Errno::NOENT => refuse("which this layer does not have"),
-            Errno::PERM => refuse("which is a directory"),
-            errno => self.failed("linking", path, errno),
-        })
     }
 
     /// Creates a device or a pipe. Skips the device that overlayfs takes for a whiteout.
@@ -234,8 +198,10 @@ impl Tree {
         set.map_err(|errno| self.failed("hiding what is below", path, errno))
     }
 
-    /// Sets the remaining attributes of the directories and syncs the filesystem. `lowers` are the layers below, topmost first.
-    pub(crate) fn finish(self, lowers: &[PathBuf]) -> Result<()> {
+    /// Completes the hard links and the directories, and syncs the filesystem. `lowers` are the layers below, topmost first.
+    pub(super) fn finish(mut self, lowers: &[PathBuf], allowance: Allowance) -> Result<()> {
+        std::mem::take(&mut self.copies).fill(lowers, allowance)?;
+
         let lowers: Vec<_> = lowers.iter().map(|path| open_layer(path)).collect::<Result<_>>()?;
         for (inode, path) in &self.implied {
             self.copy_attributes_from_below(*inode, path, &lowers)?;
@@ -254,6 +220,15 @@ impl Tree {
 
 fn open_layer(path: &Path) -> Result<OwnedFd> {
     open(path, DIRECTORY | OFlags::RDONLY, Mode::empty()).map_err(|error| ImageError::io("opening", path, error))
+}
+
+fn set_attributes(file: &OwnedFd, attributes: &Attributes) -> Result<(), Errno> {
+    // Changing the owner clears the setuid bit and capabilities, so these are set afterwards.
+    let (uid, gid) = attributes.owner();
+    fchown(file, uid, gid)?;
+    fchmod(file, Mode::from_raw_mode(attributes.mode))?;
+    set_extended(file, attributes)?;
+    futimens(file, &attributes.times())
 }
 
 fn set_extended(file: &OwnedFd, attributes: &Attributes) -> Result<(), Errno> {
@@ -275,13 +250,4 @@ fn write_all(file: &OwnedFd, mut bytes: &[u8]) -> Result<(), Errno> {
         }
     }
     Ok(())
-}
-
-/// Returns true if the directory hides the layers below it.
-pub(crate) fn is_opaque(path: &Path) -> bool {
-    let mut value = [0; 1];
-    let Ok(dir) = open(path, DIRECTORY | OFlags::RDONLY, Mode::empty()) else {
-        return false;
-    };
-    fgetxattr(&dir, OPAQUE, &mut value).is_ok_and(|count| value[..count] == *b"y")
 }

@@ -48,18 +48,24 @@ impl Tar {
         self.add(EntryType::Symlink, name, target, b"")
     }
 
+    /// Adds pax records for the next entry.
+    pub fn records(mut self, records: &[(&str, &[u8])]) -> Self {
+        self.0.append_pax_extensions(records.iter().copied()).unwrap();
+        self
+    }
+
     pub fn bytes(self) -> Vec<u8> {
         self.0.into_inner().unwrap()
     }
 }
 
-struct Place {
-    dir: TempDir,
-    limits: UnpackLimits,
+pub struct Place {
+    pub dir: TempDir,
+    pub limits: UnpackLimits,
 }
 
 impl Place {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("layer")).unwrap();
         fs::write(dir.path().join("outside"), "outside").unwrap();
@@ -69,11 +75,11 @@ impl Place {
         }
     }
 
-    fn layer(&self) -> PathBuf {
+    pub fn layer(&self) -> PathBuf {
         self.dir.path().join("layer")
     }
 
-    fn unpack(&self, bytes: &[u8], lowers: &[PathBuf]) -> Result<Digest, ImageError> {
+    pub fn unpack(&self, bytes: &[u8], lowers: &[PathBuf]) -> Result<Digest, ImageError> {
         let path = self.dir.path().join("tar");
         fs::write(&path, bytes).unwrap();
         unpack_layer(
@@ -113,7 +119,7 @@ fn entries_cannot_leave_the_layer() {
     refuse(Tar::new().file("a/../../outside", b"x"), "contains ..");
     refuse(
         Tar::new().link("a", "..").add(EntryType::Link, "b", "a/outside", b""),
-        "which this layer does not have",
+        "which the image does not have",
     );
     refuse(
         Tar::new().add(EntryType::Link, "b", "../outside", b""),
@@ -121,7 +127,7 @@ fn entries_cannot_leave_the_layer() {
     );
     refuse(
         Tar::new().add(EntryType::Link, "b", "/etc/passwd", b""),
-        "which this layer does not have",
+        "which the image does not have",
     );
     refuse(
         Tar::new().dir("d").add(EntryType::Link, "b", "d", b""),
@@ -249,38 +255,6 @@ fn metadata_is_preserved() {
     assert_eq!(fs::symlink_metadata(layer.join("d/l")).unwrap().uid(), 7);
     assert!(fs::metadata(layer.join("d/p")).unwrap().file_type().is_fifo());
     assert_eq!(fs::read(layer.join("d/a2")).unwrap(), b"second");
-}
-
-#[test]
-fn sparse_files() {
-    if !is_root() || !crate::support::have(&["tar"]) {
-        return;
-    }
-    let place = Place::new();
-    let (source, archive) = (place.dir.path().join("source"), place.dir.path().join("sparse.tar"));
-    fs::create_dir(&source).unwrap();
-    File::create(source.join("hole")).unwrap().set_len(3 << 20).unwrap();
-    rustix::io::pwrite(
-        File::options().write(true).open(source.join("hole")).unwrap(),
-        b"end",
-        (3 << 20) - 3,
-    )
-    .unwrap();
-    let (source, archive_text) = (source.display().to_string(), archive.display().to_string());
-    crate::support::run(
-        "tar",
-        &["--format=gnu", "-S", "-C", &source, "-cf", &archive_text, "hole"],
-    );
-    place.unpack(&fs::read(archive).unwrap(), &[]).unwrap();
-    let pax = place.dir.path().join("pax.tar").display().to_string();
-    crate::support::run("tar", &["--format=pax", "-S", "-C", &source, "-cf", &pax, "hole"]);
-    let error = Place::new()
-        .unpack(&fs::read(pax).unwrap(), &[])
-        .unwrap_err()
-        .to_string();
-    assert!(error.contains("sparse file in pax format"), "{error}");
-    let found = fs::read(place.layer().join("hole")).unwrap();
-    assert_eq!((found.len(), &found[found.len() - 3..]), (3 << 20, &b"end"[..]));
 }
 
 /// A directory without an entry in this layer must keep the mode that it has below.

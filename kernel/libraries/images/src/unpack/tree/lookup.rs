@@ -55,7 +55,7 @@ impl Tree {
     }
 
     /// Resolves the symbolic links of a path, also those whose targets this layer does not have yet.
-    fn without_links(&self, path: &EntryPath) -> Result<EntryPath> {
+    pub(super) fn without_links(&self, path: &EntryPath) -> Result<EntryPath> {
         let mut rest: Vec<Vec<u8>> = path.components().iter().rev().cloned().collect();
         let mut done = Vec::<Vec<u8>>::new();
         let mut links = 0;
@@ -222,6 +222,6 @@ pub(super) fn is_directory(found: &Stat) -> bool {
     FileType::from_raw_mode(found.st_mode) == FileType::Directory
 }
 
-fn is_whiteout(found: &Stat) -> bool {
+pub(super) fn is_whiteout(found: &Stat) -> bool {
     FileType::from_raw_mode(found.st_mode) == FileType::CharacterDevice && found.st_rdev == 0
 }
