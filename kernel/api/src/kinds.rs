@@ -123,11 +123,14 @@ static KINDS: &[KindInfo] = kinds! {
     "sampan.dev/v1" "PodSecurityConfiguration" "podsecurityconfigurations.sampan.dev" "podsecurityconfigurations" "podsecurityconfiguration" [] false 12 [];
     "sampan.dev/v1" "NetworkConfiguration" "networkconfigurations.sampan.dev" "networkconfigurations" "networkconfiguration" [] false 14 [];
     "sampan.dev/v1" "EvictionConfiguration" "evictionconfigurations.sampan.dev" "evictionconfigurations" "evictionconfiguration" [] false 14 [];
+    "sampan.dev/v1" "AcmeConfiguration" "acmeconfigurations.sampan.dev" "acmeconfigurations" "acmeconfiguration" [] false 14 ["status"];
+    "sampan.dev/v1" "AcmeCertificate" "acmecertificates.sampan.dev" "acmecertificates" "acmecertificate" [] false 14 [];
     "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false 1 [];
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false 1 [];
     "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false 1 [];
     "sampan.dev/v1" "Token" "tokens.sampan.dev" "tokens" "token" [] false 1 [];
     "sampan.dev/v1" "Revocation" "revocations.sampan.dev" "revocations" "revocation" [] false 12 [];
+    "sampan.dev/v1" "Maintenance" "maintenances.sampan.dev" "maintenances" "maintenance" [] false 14 ["status"];
 };
 
 pub fn all() -> &'static [KindInfo] {
@@ -241,11 +244,14 @@ mod tests {
                 "PodSecurityConfiguration",
                 "NetworkConfiguration",
                 "EvictionConfiguration",
+                "AcmeConfiguration",
+                "AcmeCertificate",
                 "Plugin",
                 "Member",
                 "Cluster",
                 "Token",
-                "Revocation"
+                "Revocation",
+                "Maintenance"
             ]
         );
     }

@@ -1,6 +1,7 @@
 //! Objects, keys, selectors, revisions, plans, and the gRPC protocol.
 //!
 //! Nothing in this crate does I/O, reads the clock or uses random numbers.
+pub mod acme;
 pub mod allowed_hosts;
 #[cfg(feature = "rpc")]
 mod codec;

@@ -93,6 +93,8 @@ fn usual_command_lines_are_parsed() {
         "sampan rollout status deploy web --watch=false",
         "sampan wait --for=condition=Available deploy/web --timeout=60s",
         "sampan drain n1 --ignore-daemonsets --delete-emptydir-data --grace-period=-1",
+        "sampan maintain --reboot -l zone=a --yes -- apt-get -y upgrade",
+        "sampan upgrade --resume --timeout 1h",
         "sampan label pods --all a=b c-",
         "sampan annotate deploy/web note=x --overwrite",
         "sampan patch deploy/web --type=merge -p {}",
@@ -119,6 +121,7 @@ fn usual_command_lines_are_parsed() {
 #[test]
 fn command_lines_of_operators_are_parsed() {
     for line in [
+        "sampan acme enable --email a@b.test --directory https://ca.test/dir --ca-file ca.crt --self-check=false",
         "sampan certificate list -o wide",
         "sampan certificate show --context lab -o yaml",
         "sampan certificate renew node/n1",

@@ -49,9 +49,10 @@ const IMPORTS: &[(&str, &str)] = &[
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom worlds"),
     ("snapshot-file", "tls api state"),
     ("replay",      "api state sandbox scheduling snapshot-file"),
+    ("acme",        "tls api state replica plugin-host kinds"),
     ("objects",     "tls api state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission"),
     ("server",      "tls api tunnel state sandbox replica plugin-host scheduling kinds auth webhooks custom \
-                     worlds admission patch snapshot-file replay objects"),
+                     worlds admission patch snapshot-file replay acme objects"),
     ("rest",        "tls yaml api printers kinds"),
     // node
     ("shim",        ""),

@@ -93,6 +93,8 @@ pub enum Command {
     Uncordon(commands::cordon::CordonArgs),
     /// Drain a node in preparation for maintenance
     Drain(commands::drain::DrainArgs),
+    /// Drain each machine in turn, run a command there, and reboot it
+    Maintain(commands::maintain::MaintainArgs),
     /// Update the taints on one or more nodes
     Taint(commands::taint::TaintArgs),
     /// Update the labels on a resource
@@ -119,6 +121,8 @@ pub enum Command {
     Plugin(commands::plugin::PluginArgs),
     /// Manage the images on the nodes, and build images
     Image(commands::image::ImageArgs),
+    /// Get and renew the certificates of Ingresses and Gateways from Let's Encrypt or another authority
+    Acme(commands::acme::AcmeArgs),
     /// Encrypt the Secrets on the servers' disks, and rotate their keys
     SecretsEncrypt(commands::secrets_encrypt::SecretsEncryptArgs),
     /// Manage the tokens that machines join with, and the key for those of ServiceAccounts
@@ -140,7 +144,7 @@ pub enum Command {
     ClusterInfo(commands::cluster_info::ClusterInfoArgs),
     /// Display the status of the cluster and its servers
     Status(commands::status::StatusArgs),
-    /// Show what an upgrade to this version would change in the cluster, and the steps to take
+    /// Upgrade all machines to the version in a file, or show what a version would change
     Upgrade(commands::upgrade::UpgradeArgs),
     /// Modify the config file: clusters, users and contexts
     Config(commands::config::ConfigArgs),
@@ -296,6 +300,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Cordon(args) => commands::cordon::run(args, true, &global.session()?).await,
         Command::Uncordon(args) => commands::cordon::run(args, false, &global.session()?).await,
         Command::Drain(args) => commands::drain::run(args, &global.session()?).await,
+        Command::Maintain(args) => commands::maintain::run(args, global).await,
         Command::Taint(args) => done(commands::taint::run(args, &global.session()?).await),
 
         // Projects
@@ -314,6 +319,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
         Command::Certificate(args) => done(commands::certificate::run(args, global, binary).await),
         Command::Auth(args) => commands::auth::run(args, &global.session()?).await,
+        Command::Acme(args) => done(commands::acme::run(args, &global.session()?).await),
         Command::SecretsEncrypt(args) => done(commands::secrets_encrypt::run(args, &global.session()?).await),
         Command::Snapshot(args) => done(commands::snapshot::run(args, global, binary).await),
         Command::Upgrade(args) => commands::upgrade::run(args, global).await,

@@ -9,8 +9,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Find causes", &["events", "history", "top", "explain", "net", "debug", "attach", "cp", "port-forward"]),
     ("Images, volumes and backups", &["image", "volume", "snapshot"]),
     ("Set up machines", &["doctor", "up", "join", "install", "uninstall", "upgrade", "import"]),
-    ("Maintain nodes and servers", &["plan", "drain", "cordon", "uncordon", "taint", "member", "federation"]),
-    ("Access and keys", &["auth", "token", "certificate", "secrets-encrypt"]),
+    ("Maintain nodes and servers", &["maintain", "plan", "drain", "cordon", "uncordon", "taint", "member", "federation"]),
+    ("Access and keys", &["auth", "token", "certificate", "acme", "secrets-encrypt"]),
     ("Try and develop", &["demo", "cluster", "new", "dev", "plugin"]),
     ("The client and the API", &["config", "completion", "version", "cluster-info", "api-resources", "api-versions"]),
 ];

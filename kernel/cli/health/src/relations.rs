@@ -2,8 +2,9 @@
 mod network;
 
 use super::{
-    Problem, Severity, TERMINATING, UNAVAILABLE,
+    ON_TRIAL, Problem, Severity, TERMINATING, UNAVAILABLE, budgets,
     facts::{Detail, Facts, Reference},
+    index::Index,
     inventory::{CLASSES, CRON_JOBS, Inventory, SLICES},
     status::BLOCKED_BY_JOB,
     versions::OUTDATED,
@@ -39,6 +40,7 @@ pub struct Relations<'a> {
     namespace: &'a str,
     now: Moment,
     warnings: Warnings<'a>,
+    index: Index<'a>,
     /// The name of a node without root, if there is one.
     rootless: Option<&'a str>,
     /// The ports that have a ready endpoint, by the namespace and name of their Service.
@@ -69,6 +71,7 @@ impl<'a> Relations<'a> {
             namespace,
             now,
             warnings: Warnings::new(inventory),
+            index: Index::new(inventory),
             rootless: rootless.map(|node| node.object.name.as_str()),
             served,
             busy: troubled_pods.filter_map(|pod| pod.owner.as_ref()).collect(),
@@ -77,7 +80,21 @@ impl<'a> Relations<'a> {
     }
 
     /// Returns an object's most important problem.
+    ///
+    /// - Problem of the network: An Ingress or a Gateway gets no certificate by ACME for a host (`CertificateRefused`,
+    ///   `CertificateFailed`), or keeps an old one (`CertificateRenewalFailed`).
     pub fn problem(&self, facts: &Facts) -> Option<Problem> {
+        let found = self.own_problem(facts);
+        // A Secret that is missing, or a certificate that is old, is only the effect.
+        let is_explained = found.as_ref().is_none_or(|found| {
+            let is_of_certificate = found.reason == "SecretMissing" || found.reason.starts_with("Certificate");
+            is_of_certificate || found.reason == "InvalidCertificateRef" || found.severity != Severity::Wrong
+        });
+        let cause = self.warnings.of_acme(&facts.uid).filter(|_| is_explained);
+        cause.cloned().or(found)
+    }
+
+    fn own_problem(&self, facts: &Facts) -> Option<Problem> {
         if let Some(problem) = self.missing_node(facts) {
             return Some(problem);
         }
@@ -146,6 +163,7 @@ impl<'a> Relations<'a> {
                 self.nodes.as_ref().is_none_or(|all| all.contains(&volume.node)),
                 self.namespace,
             ),
+            Detail::Budget(selector) => budgets::overlap(facts, selector, self.inventory, &self.index),
             Detail::Deadline(problem) => (self.age(problem) > Some(0)).then(|| problem.clone()),
             Detail::Webhooks { services } => services
                 .iter()
@@ -190,20 +208,14 @@ impl<'a> Relations<'a> {
                 problem.message = format!("a Job is still running after {age}, and {}", problem.message);
             }
             _ if facts.object.kind == "PersistentVolumeClaim" && problem.reason == TERMINATING => {
-                let user = self.user_of(&facts.object);
+                let user = self.index.user_of(&facts.object.namespace, &facts.object.name);
                 problem
                     .message
-                    .extend(user.map(|pod| format!("; the pod {pod} uses it")));
+                    .extend(user.map(|pod| format!("; the pod {} uses it", pod.object.name)));
             }
             _ => {}
         }
         problem
-    }
-
-    fn user_of<'b>(&'b self, claim: &'b Reference) -> Option<&'b str> {
-        let mut pods = self.inventory.lists.get("pods")?.within(&claim.namespace);
-        let user = pods.find(|pod| pod.claims.contains(&claim.name))?;
-        Some(&user.object.name)
     }
 
     fn age(&self, problem: &Problem) -> Option<i64> {
@@ -220,7 +232,7 @@ impl<'a> Relations<'a> {
         let explains = |warning: &&Problem| match own.reason.as_str() {
             // Probes fail while a pod stops.
             TERMINATING => warning.reason == RECONCILE_FAILED && self.is_recent(warning),
-            UNAVAILABLE => self.is_recent(warning) || !self.busy.contains(&facts.object),
+            UNAVAILABLE | ON_TRIAL => self.is_recent(warning) || !self.busy.contains(&facts.object),
             _ => waited.is_none_or(|waited| self.age(warning) <= Some(waited + WARNING_LEAD)),
         };
         match warning.filter(explains) {
@@ -240,14 +252,13 @@ impl<'a> Relations<'a> {
             .owner
             .as_ref()
             .filter(|owner| owner.kind == "CronJob" && own.severity == Severity::Wrong);
-        owner
-            .zip(self.inventory.complete(CRON_JOBS))
-            .is_some_and(|(owner, all)| {
-                let cron = all.within(&owner.namespace).find(|cron| cron.object == *owner);
-                cron.is_some_and(
-                    |cron| matches!(&cron.detail, Detail::CronJob { last_success, .. } if *last_success > own.since),
-                )
-            })
+        let owner = owner.filter(|_| self.inventory.complete(CRON_JOBS).is_some());
+        owner.is_some_and(|owner| {
+            let cron = self.index.named(CRON_JOBS, &owner.namespace, &owner.name);
+            cron.filter(|cron| cron.object == *owner).is_some_and(
+                |cron| matches!(&cron.detail, Detail::CronJob { last_success, .. } if *last_success > own.since),
+            )
+        })
     }
 
     /// Returns whether a claim waits for its first pod, which it may do for any time.

@@ -191,6 +191,25 @@ fn a_warning_about_an_ingress_counts_until_it_is_resolved() {
 }
 
 #[test]
+fn the_cause_of_a_missing_certificate_goes_before_its_effect() {
+    let cause = event("Warning", "ing", "CertificateFailed");
+    let effect = event("Warning", "ing", "SecretMissing");
+    let mut inventory = inventory(&[("ing", json!({})), cause]);
+    let mut later = effect.1;
+    later["apiVersion"] = "v1".into();
+    later["kind"] = "Event".into();
+    later["metadata"] = json!({"name": "later", "uid": "later", "resourceVersion": "9"});
+    let warnings = inventory.lists.get_mut(WARNINGS).unwrap();
+    warnings.insert(Facts::of(&Doc::new(later).unwrap()));
+
+    let report = Report::of(&inventory, &Scope::default());
+    assert!(
+        report.problems[0].to_string().contains("CertificateFailed"),
+        "{report:?}"
+    );
+}
+
+#[test]
 fn a_claim_may_wait_only_for_its_first_pod() {
     let claim = || {
         (
@@ -456,4 +475,43 @@ fn a_deleted_claim_names_a_pod_that_still_holds_it() {
     let mut pod = condition("Ready", "True");
     pod["spec"] = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "web"}}]});
     finds(&[claim, ("po", pod)], "waits for a/b; the pod web uses it");
+}
+
+#[test]
+fn budgets_that_select_the_same_pods_are_one_problem() {
+    let problems = |selectors: [Value; 2]| {
+        let template = json!({"metadata": {"labels": {"app": "web", "tier": "front"}}});
+        let status = json!({"readyReplicas": 1, "updatedReplicas": 1});
+        let deployment = json!({"spec": {"replicas": 1, "template": template}, "status": status});
+        let mut inventory = inventory(&[("deploy", deployment)]);
+        for (name, selector) in ["a", "b"].into_iter().zip(selectors) {
+            let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+                "metadata": {"name": name, "uid": name}, "spec": {"selector": selector}});
+            let budgets = inventory.lists.get_mut(super::budgets::BUDGETS).unwrap();
+            budgets.insert(Facts::of(&Doc::new(budget).unwrap()));
+        }
+        let report = Report::of(&inventory, &Scope::default());
+        Vec::from_iter(report.problems.iter().map(ToString::to_string))
+    };
+    let of = |key: &str, value: &str| json!({"matchLabels": {key: value}});
+
+    let found = problems([of("app", "web"), of("tier", "front")]);
+    let text = "it and the budget a both select the pods of the Deployment web";
+    assert!(matches!(&found[..], [one] if one.contains(text)), "{found:?}");
+    assert_eq!(problems([of("app", "web"), json!({})]).len(), 1);
+    assert_eq!(problems([of("app", "db"), of("app", "db")]).len(), 1);
+    assert!(problems([of("app", "web"), of("app", "db")]).is_empty());
+    assert!(problems([of("app", "web"), Value::Null]).is_empty());
+}
+
+#[test]
+fn a_deployment_on_trial_waits_for_the_trial() {
+    let conditions = json!([{"type": rollout_model::CONDITION, "status": "Unknown", "lastTransitionTime": LONG_AGO}]);
+    let status = json!({"readyReplicas": 3, "updatedReplicas": 1, "conditions": conditions});
+    let deployment = json!({"spec": {"replicas": 2}, "status": status});
+    let report = Report::of(&inventory(&[("deploy", deployment)]), &Scope::default());
+
+    let is_told =
+        matches!(&report.in_progress[..], [one] if one.to_string().contains("the trial of its new pods runs"));
+    assert!(is_told && report.problems.is_empty(), "{report:?}");
 }

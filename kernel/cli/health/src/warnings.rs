@@ -5,6 +5,7 @@ use super::{
     inventory::{Inventory, RESOLUTIONS, WARNINGS},
     status::BLOCKED_BY_JOB,
 };
+use sampan_api::acme;
 use std::collections::HashMap;
 
 /// Warnings that are never the cause: the objects say whether the first five are still true, and the others break nothing.
@@ -27,6 +28,8 @@ pub struct Warnings<'a> {
     /// Each with its revision.
     latest: HashMap<&'a str, (u64, &'a Problem)>,
     fatal_probes: HashMap<&'a str, &'a Problem>,
+    /// The latest about a certificate by ACME, each with its revision.
+    of_acme: HashMap<&'a str, (u64, &'a Problem)>,
 }
 
 impl<'a> Warnings<'a> {
@@ -52,6 +55,11 @@ impl<'a> Warnings<'a> {
             if is_latest && !is_resolved && !NO_CAUSES.contains(&warning.reason.as_str()) {
                 found.latest.insert(uid, (revision, warning));
             }
+
+            let is_of_acme = [acme::REFUSED, acme::FAILED, acme::RENEWAL_FAILED].contains(&warning.reason.as_str());
+            if is_of_acme && !is_resolved && found.of_acme.get(uid).is_none_or(|(latest, _)| *latest < revision) {
+                found.of_acme.insert(uid, (revision, warning));
+            }
         }
         found
     }
@@ -59,6 +67,11 @@ impl<'a> Warnings<'a> {
     /// Returns the latest warning about an object that may be a cause, and is not resolved.
     pub fn latest(&self, uid: &str) -> Option<&'a Problem> {
         self.latest.get(uid).map(|(_, warning)| *warning)
+    }
+
+    /// Returns why an Ingress or a Gateway gets no certificate by ACME.
+    pub fn of_acme(&self, uid: &str) -> Option<&'a Problem> {
+        self.of_acme.get(uid).map(|(_, warning)| *warning)
     }
 
     /// Returns the latest failure of a probe that restarts a container of the pod.

@@ -15,6 +15,7 @@ mod endpoint_churn;
 mod fault_schedule;
 mod federation;
 mod group;
+mod https;
 mod image_sharing;
 mod ingress_filters;
 mod join_refusals;

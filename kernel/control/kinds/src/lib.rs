@@ -29,6 +29,7 @@ mod view_generator;
 pub mod volume;
 mod workload;
 
+mod acme;
 mod admission_policy;
 mod api_service;
 pub mod certificate_signing_request;
@@ -50,6 +51,7 @@ mod ingress;
 mod job;
 mod lease;
 mod limit_range;
+mod maintenance;
 mod metrics;
 pub mod namespace;
 pub mod network_configuration;
@@ -81,7 +83,10 @@ mod volume_snapshot;
 mod webhook_configuration;
 
 pub use document::{Document, check_depth};
-pub use ingress::{hosts::stored_claims, owned_hosts::outdated_host_records};
+pub use ingress::{
+    hosts::{all_claims, stored_claims},
+    owned_hosts::outdated_host_records,
+};
 pub use names::{is_label_text, is_qualified_name};
 pub use strategy::{Request, Strategy};
 pub use table::{column_fields, columns, of_resource as strategy_of};

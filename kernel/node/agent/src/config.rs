@@ -5,7 +5,7 @@ use crate::{
     settings::{PodSettings, RegistrySettings},
 };
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
-use sampan_api::ingress_limits::IngressLimits;
+use sampan_api::{ingress_limits::IngressLimits, rpc::AcmeChallenge};
 use sampan_network::{
     DataPlaneProgram, IngressAddresses, IngressSettings, NetworkConfig,
     interfaces::{PodCidr, SharedVethPair},
@@ -80,7 +80,11 @@ pub struct AgentConfig {
     pub ingress_limits: watch::Sender<IngressLimits>,
     /// The networks on which the cluster allows direct routes; none until a server has named them.
     pub trusted_networks: watch::Sender<Vec<String>>,
+    /// The challenges of the cluster's ACME orders.
+    pub acme_challenges: watch::Sender<Vec<AcmeChallenge>>,
     pub registration: Registration,
+    /// `Package` or `Binary`, if the node is the machine's installed service.
+    pub installation: Option<&'static str>,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
     pub metrics: Option<SocketAddr>,
     pub tracer: sampan_traces::Tracer,
@@ -150,7 +154,9 @@ impl AgentConfig {
             ingress_settings: IngressSettings::default(),
             ingress_limits: watch::Sender::default(),
             trusted_networks: watch::Sender::default(),
+            acme_challenges: watch::Sender::default(),
             registration: Registration::default(),
+            installation: None,
             metrics: None,
             tracer: sampan_traces::Tracer::default(),
             control_plane: false,
@@ -228,6 +234,7 @@ impl AgentConfig {
             ingress: self.ingress.clone(),
             ingress_limits: self.ingress_limits.subscribe(),
             trusted_networks: self.trusted_networks.subscribe(),
+            acme_challenges: self.acme_challenges.subscribe(),
             is_rootless: self.rootless,
             ingress_settings: self.ingress_settings.clone(),
             stores_secrets: self.stores_secrets,

@@ -91,6 +91,8 @@ tables! {
     HeldServices "held-services": String => HeldService;
     /// The rollouts on trial in an EndpointSlice, by its Service, as `default/web`, and its name.
     Trials "trials": (String, String) => Vec<Mark>;
+    /// The challenges of the cluster's ACME orders, if there are any.
+    Challenges "acme-challenges": () => Vec<Challenge>;
     /// With a listener.
     Ports "ports": SocketAddr => PortTarget;
     /// The addresses of load balancers that are on this node's links.
@@ -191,6 +193,16 @@ impl ListenerSocket {
             port,
         }
     }
+}
+
+/// An HTTP-01 challenge, which the port for Ingresses and the listeners of some Gateways answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Challenge {
+    pub host: String,
+    pub token: String,
+    pub answer: String,
+    /// Each as `default/edge`.
+    pub gateways: Vec<String>,
 }
 
 /// A Secret or a ConfigMap, and the use that the proxy has for it.

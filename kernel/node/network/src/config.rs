@@ -1,7 +1,7 @@
 //! Configuration of a node's network.
 use crate::NetworkError;
 use ipnet::IpNet;
-use sampan_api::{dual_stack::ClusterRanges, ingress_limits::IngressLimits};
+use sampan_api::{dual_stack::ClusterRanges, ingress_limits::IngressLimits, rpc::AcmeChallenge};
 use sampan_data_plane::{
     DataPlane, Program,
     tables::{ProxySettings, address_or_range},
@@ -34,6 +34,8 @@ pub struct NetworkConfig {
     pub ingress_limits: watch::Receiver<IngressLimits>,
     /// The networks on which the cluster allows direct routes.
     pub trusted_networks: watch::Receiver<Vec<String>>,
+    /// The challenges of the cluster's ACME orders.
+    pub acme_challenges: watch::Receiver<Vec<AcmeChallenge>>,
     /// Only the ingress runs, for pods at addresses of the loopback.
     pub is_rootless: bool,
     pub ingress_settings: IngressSettings,

@@ -27,6 +27,7 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) +
             overlay: "127.0.0.1:0".parse().unwrap(),
             ingress: Default::default(),
             trusted_networks: tokio::sync::watch::Sender::default().subscribe(),
+            acme_challenges: tokio::sync::watch::Sender::default().subscribe(),
             ingress_limits: tokio::sync::watch::Sender::default().subscribe(),
             is_rootless: false,
             ingress_settings: Default::default(),

@@ -234,6 +234,11 @@ fn forward_cluster_settings(config: &NetworkConfig, inputs: &Sender<ControllerEv
     trusted_networks.mark_changed();
     forward_changes(trusted_networks, ControllerEvent::TrustedNetworks, inputs.clone());
 
+    // The data plane may have challenges of the previous agent.
+    let mut challenges = config.acme_challenges.clone();
+    challenges.mark_changed();
+    forward_changes(challenges, ControllerEvent::Challenges, inputs.clone());
+
     forward_changes(config.ingress_limits.clone(), ControllerEvent::Limits, inputs.clone());
 }
 

@@ -137,6 +137,10 @@ mod tests {
                 "PodSecurityConfiguration",
                 "NetworkConfiguration",
                 "EvictionConfiguration",
+                "Maintenance",
+                "AcmeConfiguration",
+                // The leader deletes the record of a Secret that nothing names.
+                "AcmeCertificate",
             ]
             .contains(&kind.kind)
         };

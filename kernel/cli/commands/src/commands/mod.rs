@@ -1,4 +1,5 @@
 //! Commands of the client: a module for each, with its arguments.
+pub mod acme;
 pub mod api_versions;
 pub mod apply;
 pub mod attach;
@@ -31,6 +32,7 @@ pub mod import;
 pub mod label;
 pub mod log_shipping;
 pub mod logs;
+pub mod maintain;
 pub mod manual;
 pub mod member;
 pub mod net;

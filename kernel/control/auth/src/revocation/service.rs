@@ -8,7 +8,7 @@ use crate::{
 };
 use futures::{StreamExt, stream};
 use sampan_api::{
-    ApiError, ingress_limits,
+    ApiError, acme, ingress_limits,
     network_settings::NetworkSettings,
     rpc::{self, revoke_request::Target},
 };
@@ -43,14 +43,14 @@ pub struct TrustService {
 }
 
 impl TrustService {
-    /// Tells the streams of each new key of tokens, and of changed settings. They do not follow the Cluster object themselves,
-    /// since each join changes it.
+    /// Tells the streams of each new key of tokens, and of changed settings and challenges. They do not follow the Cluster
+    /// object themselves, since each join changes it.
     pub async fn follow_cluster_object(self) {
         let following = async {
             let mut known = None;
             loop {
                 let state = self.replica.snapshot();
-                let next = Some((signing_id(&state), (self.network_settings)(&state)));
+                let next = Some((signing_id(&state), (self.network_settings)(&state), challenges(&state)));
                 if known != next {
                     known = next;
                     self.cluster_object.send_replace(());
@@ -59,6 +59,7 @@ impl TrustService {
                 let resources = [
                     features::RESOURCE,
                     ingress_limits::RESOURCE,
+                    acme::CONFIGURATIONS,
                     sampan_api::plugin::RESOURCE,
                 ];
                 self.replica.changed_since(state, &resources).await;
@@ -178,8 +179,14 @@ impl TrustService {
                 names: network.ingress_limits.names(),
             }),
             trusted_networks: network.trusted_networks,
+            acme_challenges: challenges(&state),
         }
     }
+}
+
+fn challenges(state: &Snapshot) -> Vec<rpc::AcmeChallenge> {
+    let configuration = state.get(&acme::configuration_key());
+    configuration.as_deref().map(acme::challenges).unwrap_or_default()
 }
 
 fn locks_out(revoked: &Revocation, who: &Identity) -> bool {

@@ -65,7 +65,7 @@ fn recorded_claims(state: &Snapshot, is_wanted: impl Fn(&str) -> bool) -> Vec<Cl
 }
 
 /// Returns the claims of all served Ingresses and all records.
-pub(super) fn all_claims(state: &Snapshot) -> Vec<Claims> {
+pub fn all_claims(state: &Snapshot) -> Vec<Claims> {
     let mut claims = stored_claims(state, |_| true);
     claims.extend(recorded_claims(state, |_| true));
     claims

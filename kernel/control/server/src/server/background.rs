@@ -85,6 +85,7 @@ fn for_credentials(parts: &Parts<'_>) -> Tasks {
         spawn_loop(tokens.clone().follow_signer(closing())),
         spawn_loop(kept_objects::keep(tokens.clone(), replica(), closing())),
         spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),
+        spawn_loop(sampan_acme::run(replica(), parts.events.of("acme"), closing())),
     ]
 }
 

@@ -16,6 +16,7 @@ mod backend_tls;
 mod body;
 mod body_buffers;
 mod certificates;
+mod challenges;
 mod client;
 mod client_headers;
 mod config;
@@ -73,7 +74,7 @@ pub use table::{Lookup, Table, TableChange};
 
 use crate::{
     AvoidedAddresses, sockets,
-    tables::{ListenerSocket, Users},
+    tables::{Challenge, ListenerSocket, Users},
 };
 use listener::Listener;
 use rollout_model::{Mark, Report};
@@ -190,6 +191,11 @@ impl Ingress {
     /// Sets the addresses of nodes and Services, to which no name from outside may lead.
     pub fn set_cluster_addresses(&mut self, addresses: std::collections::BTreeSet<IpAddr>) {
         self.update(|next| next.cluster_addresses = Arc::new(addresses));
+    }
+
+    /// Sets the challenges that the proxy answers itself.
+    pub fn set_challenges(&mut self, challenges: Option<Vec<Challenge>>) {
+        self.update(|next| next.challenges = challenges.map(Arc::from));
     }
 
     /// Sets the directory for the bodies of requests that do not fit into memory. Without one, such requests get 507.

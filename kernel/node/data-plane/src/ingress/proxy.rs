@@ -6,6 +6,7 @@ use super::{
     body::Body,
     body_buffers::GatherError,
     certificates::names_host,
+    challenges,
     client::{ClientInfo, RequestContext},
     error_response::{self, OwnResponse},
     forward::Forwarding,
@@ -123,13 +124,20 @@ impl Proxy {
     }
 
     /// Converts the head of a request to one for a backend, and finds its route. `named`: the client that a trusted proxy names.
+    /// The error is the proxy's own answer to a request that gets no route.
     fn route<'a>(
         &self,
         routing: &'a RoutingState,
         head: &mut Parts,
         client: &Arc<ClientInfo>,
         named: Option<IpAddr>,
-    ) -> Result<(Lookup<'a>, RequestContext), (StatusCode, &'static str)> {
+    ) -> Result<(Lookup<'a>, RequestContext), (StatusCode, &'a str)> {
+        if let Some(pending) = routing.challenges.as_deref().filter(|_| !client.https)
+            && let Some(answer) = challenges::answer(pending, head, &client.socket.listener)
+        {
+            return Err((StatusCode::OK, answer));
+        }
+
         let request_target =
             request_target::read(head, client.https).map_err(|why| self.refuse(StatusCode::BAD_REQUEST, why))?;
         if headers::has_unknown_coding(&head.headers) {

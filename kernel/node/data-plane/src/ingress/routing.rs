@@ -6,7 +6,10 @@ use super::{
     table::{Table, TableChange},
     trials::Trials,
 };
-use crate::{AvoidedAddresses, tables::ListenerSocket};
+use crate::{
+    AvoidedAddresses,
+    tables::{Challenge, ListenerSocket},
+};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
@@ -24,6 +27,8 @@ pub struct RoutingState {
     pub cluster_addresses: Arc<BTreeSet<IpAddr>>,
     pub pools: imbl::HashMap<String, Arc<BackendPool>>,
     pub trials: Trials,
+    /// `None` while no certificate is ordered.
+    pub challenges: Option<Arc<[Challenge]>>,
 }
 
 impl RoutingState {

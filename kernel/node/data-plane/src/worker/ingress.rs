@@ -74,6 +74,9 @@ impl IngressService {
         for ((), addresses) in changes.values::<tables::ClusterAddresses>() {
             self.ingress.set_cluster_addresses(addresses.unwrap_or_default());
         }
+        for ((), challenges) in changes.values::<tables::Challenges>() {
+            self.ingress.set_challenges(challenges);
+        }
 
         for (slot, filter) in changes.of::<Filters>() {
             // The machine code of a later version may be of no use here. Clients then reconnect to the successor.

@@ -1,6 +1,7 @@
 //! The network controller: a single thread that receives the control plane's objects and the node's pods, runs the
 //! plugins, and applies their plans.
 mod away_peers;
+mod challenges;
 mod cluster_addresses;
 mod direct_routes;
 mod host_port_conflicts;
@@ -41,7 +42,7 @@ use away_peers::AwayPeers;
 use host_port_conflicts::HostPortConflicts;
 use limits::ReachedLimits;
 pub use parts::ControllerParts;
-use sampan_api::{ingress_limits::IngressLimits, ingress_references, plugin::World};
+use sampan_api::{ingress_limits::IngressLimits, ingress_references, plugin::World, rpc::AcmeChallenge};
 use sampan_client::{BatchWriter, WatchEvent};
 use sampan_data_plane::{AvoidedAddresses, Changes, DataPlane, Event, tables::StartingPods};
 use sampan_node_plugins::{
@@ -107,6 +108,8 @@ pub enum ControllerEvent {
     Limits(IngressLimits),
     /// The cluster allows direct routes on these networks now.
     TrustedNetworks(Vec<String>),
+    /// The cluster's ACME orders have these challenges now.
+    Challenges(Vec<AcmeChallenge>),
     /// Another program may have changed this part of the network.
     Tampered(Suspect),
     /// Other nodes must take the announced addresses. The sender learns whether there are any.
@@ -154,6 +157,9 @@ pub struct NetworkController {
     pub ingress_listeners: IngressListeners,
     pub gateway_sockets: GatewaySockets,
     pub ingress_ports: IngressPorts,
+    pub challenges: Vec<AcmeChallenge>,
+    /// The challenges may need other ports than before.
+    pub has_new_challenges: bool,
     pub filter_plugins: FilterPlugins,
     /// The ingress must be given the whole routing table again, even if nothing has changed.
     pub resuming: bool,
@@ -244,6 +250,7 @@ impl NetworkController {
                 self.follow_addresses();
             }
             ControllerEvent::TrustedNetworks(listed) => self.set_trusted_networks(&listed),
+            ControllerEvent::Challenges(challenges) => self.set_challenges(challenges),
             ControllerEvent::Limits(limits) => self.set_ingress_limits(limits),
             ControllerEvent::Tampered(Suspect::Pods) => self.host_network.repair(Suspect::Pods),
             ControllerEvent::Tampered(part) => self.tampering.suspect(part),

@@ -92,6 +92,8 @@ impl ControllerParts<'_> {
             host_port_conflicts: HostPortConflicts::new(self.writer, &self.node_address.listening),
             gateway_sockets: GatewaySockets::new(self.range.gateway().iter().collect()),
             ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
+            challenges: Vec::new(),
+            has_new_challenges: false,
             slots: restored.slots,
             ingresses: restored.ingresses,
             ipam: self.ipam,

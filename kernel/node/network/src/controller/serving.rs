@@ -43,10 +43,9 @@ impl NetworkController {
         }
 
         let before = self.ingress_ports.held().cloned();
-        if self.update_routes(ops) {
-            let addresses = self.ingress_listeners.addresses(&self.node_address);
-            let has_hosts = self.ingress_routes.has_hosts();
-            self.ingress_ports.want(if has_hosts { addresses } else { Vec::new() });
+        let has_new_challenges = std::mem::take(&mut self.has_new_challenges);
+        if self.update_routes(ops) || has_new_challenges {
+            self.ingress_ports.want(self.ingress_sockets());
         }
 
         if self.ingress_ports.are_wanted() {

@@ -4,7 +4,7 @@
 //! Keeps the invariant I3 of `docs/internals/networking.md`.
 use super::sources;
 use crate::{NetworkConfig, json_file};
-use sampan_api::{Key, Reason};
+use sampan_api::{Key, Reason, rpc::AcmeChallenge};
 use sampan_client::ControlPlane;
 use sampan_data_plane::{
     Changes, DataPlane,
@@ -19,7 +19,7 @@ use std::{
 };
 use tokio::{
     sync::watch,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until},
 };
 
 /// Intervals at which sources are fetched again. A certificate is renewed long before it expires; but users wait for a missing
@@ -48,6 +48,9 @@ pub struct IngressCredentials {
     stored: Known,
     /// The unknown or invalid sources that the log has named.
     reported: BTreeSet<CredentialSource>,
+    challenges: watch::Receiver<Vec<AcmeChallenge>>,
+    /// The Secrets that those were last for, as `default/tls`.
+    ordered: BTreeSet<String>,
 }
 
 impl IngressCredentials {
@@ -66,6 +69,8 @@ impl IngressCredentials {
             file: config.stores_secrets.then_some(path),
             stored,
             reported: BTreeSet::new(),
+            challenges: config.acme_challenges.clone(),
+            ordered: BTreeSet::new(),
         };
         credentials.publish(credentials.known.keys());
         credentials
@@ -81,6 +86,10 @@ impl IngressCredentials {
             self.publish(&unwanted);
             self.reported.retain(|source| sources.contains_key(source));
             due.retain(|source, _| sources.get(source).is_some_and(Option::is_some));
+
+            let issued = self.ended_orders();
+            let is_issued = |key: Key| issued.contains(&format!("{}/{}", key.namespace, key.name));
+            due.retain(|source, _| issued.is_empty() || !sources::key_of(source).is_some_and(is_issued));
 
             let mut queue = Vec::from_iter(sources.iter().filter_map(|(source, key)| Some((source, key.as_ref()?))));
             // Those that are nearly due come along, so that many sources need few rounds.
@@ -106,10 +115,19 @@ impl IngressCredentials {
                 .values()
                 .copied()
                 .fold(Instant::now() + CERTIFICATE_INTERVAL, Instant::min);
-            if let Ok(Err(_)) = timeout_at(next, wanted.changed()).await {
-                return;
+            tokio::select! {
+                () = sleep_until(next) => {}
+                Ok(()) = self.challenges.changed() => {}
+                changed = wanted.changed() => if changed.is_err() { return },
             }
         }
+    }
+
+    /// Returns the Secrets whose challenges have gone since the last call. The servers remove those as they write a certificate.
+    fn ended_orders(&mut self) -> BTreeSet<String> {
+        let now = BTreeSet::from_iter(self.challenges.borrow_and_update().iter().map(|one| one.secret.clone()));
+        let before = std::mem::replace(&mut self.ordered, now);
+        &before - &self.ordered
     }
 
     async fn fetch(&mut self, plane: &ControlPlane, source: &CredentialSource, key: &Key) {

@@ -62,6 +62,10 @@ impl IngressListeners {
         [all.http, all.https].concat()
     }
 
+    pub fn is_https(&self, address: &SocketAddr) -> bool {
+        self.places.https.iter().any(|at| at.port() == address.port())
+    }
+
     /// Opens these addresses, and their ports at the further ones, and closes all others. Returns the ports that another socket
     /// has at the node's first address.
     pub fn listen(&mut self, wanted: &[SocketAddr], changes: &mut Changes) -> Vec<u16> {

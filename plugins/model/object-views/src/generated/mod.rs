@@ -153,6 +153,10 @@ mod eviction_configuration;
 pub use eviction_configuration::*;
 
 #[rustfmt::skip]
+mod acme_configuration;
+pub use acme_configuration::*;
+
+#[rustfmt::skip]
 mod plugin;
 pub use plugin::*;
 
@@ -163,6 +167,10 @@ pub use member::*;
 #[rustfmt::skip]
 mod revocation;
 pub use revocation::*;
+
+#[rustfmt::skip]
+mod maintenance;
+pub use maintenance::*;
 
 #[rustfmt::skip]
 mod runtime_class;

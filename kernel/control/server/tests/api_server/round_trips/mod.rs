@@ -211,6 +211,10 @@ async fn random_objects_of_all_kinds_are_readable_and_written_back_unchanged() {
                 "PodSecurityConfiguration",
                 "NetworkConfiguration",
                 "EvictionConfiguration",
+                "Maintenance",
+                "AcmeConfiguration",
+                // The leader deletes the record of a Secret that nothing names.
+                "AcmeCertificate",
             ]
             .contains(&kind.kind)
         })

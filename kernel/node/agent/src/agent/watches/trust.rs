@@ -83,6 +83,8 @@ fn apply(node: &Node, update: rpc::TrustUpdate) {
     let limits = update.kept_defaults.unwrap_or_default().names;
     ingress_limits::set(&node.config, IngressLimits::of_names(&limits));
     node.config.trusted_networks.send_replace(update.trusted_networks);
+    let challenges = &node.config.acme_challenges;
+    challenges.send_if_modified(|known| std::mem::replace(known, update.acme_challenges) != *known);
 
     let revocations = update.revocations.into_iter().map(|one| Revocation {
         user: one.user,

@@ -68,8 +68,8 @@ pub fn read(plan: &mut ImportPlan, controller: &mut Controller, ports: Option<&P
             settings.insert(setting.to_owned(), value);
         } else if name.starts_with("certificatesresolvers.") {
             let cause = plan.items[controller.at].setting("certificatesresolvers");
-            let message = "Traefik gets certificates by itself, and Sampan's proxy does not. A host without a Secret gets a self-signed one.";
-            let next = "Issue the certificates with cert-manager, and name their Secrets in spec.tls of each Ingress.";
+            let message = "Traefik gets certificates by itself, and they do not move. A host without a Secret gets a self-signed one.";
+            let next = "Run `sampan acme enable`, and name a new Secret in spec.tls of each Ingress.";
             plan.tell(Section::WillNotWork, &cause, message, next);
         } else if !HARMLESS.has(&name, &value) {
             controller.unknown(&name);
