@@ -85,12 +85,14 @@ class Host(Machine):
 
 
 class Cluster:
-    def __init__(self, binary: Path, scratch: Path, logs: Path, *, timed: bool, machines: int = 5) -> None:
+    def __init__(
+        self, binary: Path, scratch: Path, logs: Path, *, timed: bool, machines: int = 5, kind: type[Host] = Host
+    ) -> None:
         self.scratch, self.logs, self.timed = scratch, logs, timed
         # Seconds after which a wait for an event counts as a hang.
         self.timeout = 90 if timed else 300
         self.builds = (binary, scratch / "sampan")
-        self.hosts = [Host(number, scratch, logs, binary) for number in range(1, machines + 1)]
+        self.hosts = [kind(number, scratch, logs, binary) for number in range(1, machines + 1)]
         self.servers, self.nodes = self.hosts[:3], self.hosts[3:]
         # The server that the client asks.
         self.server = self.servers[0]

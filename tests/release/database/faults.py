@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from chaos.cluster import Host
-from chaos.system import Violation
+from chaos.system import Violation, run
 
+from .server import Server
 from .site import MEMBERS, Site
 from .writers import Writers
 
@@ -74,11 +75,12 @@ async def kill_standby(site: Site, writers: Writers) -> Host:
     return victim
 
 
-async def drain(site: Site, writers: Writers) -> None:
-    victim = await site.host_of(await site.primary())
-    await site.cluster.sampan("drain", victim.name, "--ignore-daemonsets")
-    await writers.succeed_on(site.cluster.hosts)
-    await site.cluster.sampan("uncordon", victim.name)
+async def maintain(site: Site, writers: Writers) -> None:
+    cluster = site.cluster
+    reboots = [host.reboot_when_asked() for host in cluster.hosts if isinstance(host, Server)]
+    words = ["--config", str(cluster.scratch / "config"), "maintain", "--reboot", "--yes", "--", "true"]
+    printed, *_ = await asyncio.gather(run(cluster.builds[0], *words, timeout=3 * cluster.timeout), *reboots)
+    cluster.note(str(printed))
 
 
 # Each fault, with the seconds for which it should pause writes at most.
@@ -86,5 +88,5 @@ FAULTS: dict[str, tuple[Callable[[Site, Writers], Awaitable[Host | None]], float
     "kill-primary": (kill_primary, 30),
     "cut-primary": (cut_primary, 30),
     "kill-standby": (kill_standby, 5),
-    "drain": (drain, 5),
+    "maintain": (maintain, 5),
 }

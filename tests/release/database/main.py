@@ -17,6 +17,7 @@ from chaos.system import Violation, isolate, now
 
 from . import image
 from .faults import FAULTS
+from .server import Server
 from .site import Site
 from .writers import Writers
 
@@ -93,9 +94,7 @@ def main() -> int:
     os.environ["HOME"] = str(scratch)
     print(f"{binary}, logs in {logs}", flush=True)
 
-    cluster = Cluster(binary, scratch, logs, timed=False, machines=3)
-    for host in cluster.hosts:
-        host.disk_size = "20G"
+    cluster = Cluster(binary, scratch, logs, timed=False, machines=3, kind=Server)
     has_passed = asyncio.run(run(Site(cluster), archive, faults))
     subprocess.run(["umount", "--lazy", scratch], check=True)
     if has_passed:
