@@ -51,12 +51,13 @@ impl Writer {
         Ok(key.sibling(&next.metadata.name))
     }
 
-    /// Admits the object of a call that changes it.
+    /// Admits the object of a call that changes it. `reset` undoes what neither the call nor a mutation may change.
     pub(super) async fn admit_update(
         &self,
         request: Request<'_>,
         stored: &Document,
         next: &mut Document,
+        reset: &(dyn Fn(&mut Document) -> Result<(), ApiError> + Sync),
         state: &Snapshot,
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
@@ -65,7 +66,10 @@ impl Writer {
             add_new(warnings, client_rules::check(Some(stored), next)?);
         }
 
-        let check = |object: &mut Document| check_update(&request, stored, object, state);
+        let check = |object: &mut Document| {
+            reset(object)?;
+            check_update(&request, stored, object, state)
+        };
         let more = if request.subresource == "scale" {
             check(next)?;
             let scaled = next.to_object();

@@ -139,13 +139,13 @@ impl Writer {
             let stored = state.require(key)?;
             let stored = self.kinds.view(custom, stored).await?;
             let mut next = next(&stored)?;
-            change.reset_protected_fields(&stored, &mut next)?;
             let mut warnings = change.warnings_about(&stored, &next)?;
             change.check_revision(&stored, &next)?;
 
             let before = keep_stored_fields(&change, hooks, &stored, &mut next);
             let request = Request::update(who, key, change.part(), &stored, change.dry_run);
-            self.admit_update(request, &before, &mut next, &state, &mut warnings)
+            let reset = |next: &mut Document| change.reset_protected_fields(&stored, next);
+            self.admit_update(request, &before, &mut next, &reset, &state, &mut warnings)
                 .await?;
 
             let mut next = next.into_object();

@@ -130,6 +130,7 @@ async fn answer(seen: Arc<Seen>, request: http::Request<Incoming>) -> Result<htt
         ["after", seen, added] if object["data"][seen].is_string() => adding(&format!("/data/{added}"), json!("yes")),
         ["sidecar"] => adding("/spec/containers/-", json!({"name": "sidecar", "image": "proxy:1"})),
         ["move"] => adding("/metadata/namespace", json!("kube-system")),
+        ["status"] => adding("/status", json!({"phase": "Mutated"})),
         ["invalid"] => adding("/data/no spaces", json!("")),
         ["other-uid"] => json!({"uid": "other"}),
         ["huge"] => json!({"warnings": ["a".repeat(33 << 20)]}),

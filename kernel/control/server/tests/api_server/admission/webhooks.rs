@@ -4,7 +4,10 @@ use super::{
     mock::{Mock, configuration},
     namespace, rules, with, within,
 };
-use crate::test_server::{Client, TestServer, config_map, deployment, key, pod_on, written};
+use crate::{
+    custom_resources::{WIDGETS, any, definition, widget},
+    test_server::{Client, TestServer, config_map, deployment, key, pod_on, written},
+};
 use sampan_api::{
     ApiError, Operation, Reason,
     rpc::{self, PatchType, objects_client::ObjectsClient, runtime_client::RuntimeClient},
@@ -345,5 +348,25 @@ async fn a_busy_webhook_is_asked_again_within_its_timeout() {
         .await
         .unwrap();
     assert_refused(client.create(config_map("b", "v")).await, "429");
+    server.stop().await;
+}
+
+/// Webhooks that parse an object into a struct return its empty status, which the schema may forbid.
+#[tokio::test]
+async fn the_status_that_a_webhook_gives_a_custom_object_is_dropped_before_validation() {
+    let (server, mock) = (TestServer::start().await, Mock::start().await);
+    let mut client = server.objects();
+    let mut defined = definition("Widget", any());
+    let status = &mut defined["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
+    status["required"] = json!(["result"]);
+    client.create(defined).await.unwrap();
+    let webhook = mock.webhook("status", json!({"rules": rules(&["*"], &["widgets"])}));
+    client.create(configuration("Mutating", &[webhook])).await.unwrap();
+
+    client.create(widget("a", json!({"size": 1}))).await.unwrap();
+    let patch = json!({"spec": {"size": 2}});
+    let patched = written(&client.patch(WIDGETS, "a", PatchType::Merge, patch).await.unwrap());
+    assert_eq!(mock.last()["operation"], "UPDATE");
+    assert_eq!((&patched["spec"]["size"], patched.get("status")), (&json!(2), None));
     server.stop().await;
 }
