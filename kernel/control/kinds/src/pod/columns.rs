@@ -183,6 +183,7 @@ fn init_containers(pod: Pod<'_>, summary: &mut Summary) -> bool {
 
 fn containers(pod: Pod<'_>, summary: &mut Summary) {
     let mut is_running = false;
+    let mut failure = None;
     for status in pod.status().container_statuses().iter().rev() {
         note_restarts(status, summary);
 
@@ -192,19 +193,23 @@ fn containers(pod: Pod<'_>, summary: &mut Summary) {
             waiting.clone_into(&mut summary.reason);
         } else if state.terminated().is_set() {
             summary.reason = ending(state.terminated());
+            if state.terminated().exit_code() != 0 {
+                failure = Some(summary.reason.clone());
+            }
         } else if status.ready() && state.running().is_set() {
             is_running = true;
             summary.ready += 1;
         }
     }
 
-    if summary.reason == "Completed" && is_running {
-        let word = if is_true(pod.json(), "Ready") {
-            "Running"
-        } else {
-            "NotReady"
+    // The reason is that of the first container, whose success says nothing of the others.
+    if summary.reason == "Completed" {
+        summary.reason = match failure {
+            _ if is_running && is_true(pod.json(), "Ready") => "Running".to_owned(),
+            Some(failure) => failure,
+            None if is_running => "NotReady".to_owned(),
+            None => return,
         };
-        word.clone_into(&mut summary.reason);
     }
 }
 
@@ -231,6 +236,23 @@ fn ending(terminated: ContainerStateTerminated<'_>) -> String {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn a_container_that_has_completed_hides_no_failure_of_a_later_one() {
+        let ended = |reason: &str, code: i32| json!({"state": {"terminated": {"reason": reason, "exitCode": code}}});
+        let running = json!({"ready": true, "state": {"running": {}}});
+        let column = COLUMNS.iter().find(|column| column.name == "STATUS").unwrap();
+        for (others, expected) in [
+            (vec![ended("Completed", 0)], "Completed"),
+            (vec![ended("OOMKilled", 137), ended("Error", 1)], "OOMKilled"),
+            (vec![running.clone(), ended("Error", 1)], "Error"),
+            (vec![running], "NotReady"),
+        ] {
+            let statuses = [vec![ended("Completed", 0)], others].concat();
+            let pod = json!({"status": {"containerStatuses": statuses}});
+            assert_eq!((column.cell)(&pod, Moment::now()), expected);
+        }
+    }
 
     #[test]
     fn the_chosen_fields_give_the_cells_of_the_whole_pod() {

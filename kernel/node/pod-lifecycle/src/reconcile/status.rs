@@ -77,7 +77,9 @@ fn container_status(
         }
         State::Terminated(ended) => state.terminated = Some(terminated(desired, actual, ended)),
         State::Starting(reason) | State::Waiting(reason) => {
-            state.waiting = Some(waiting(desired, actual, spec, reason))
+            let waiting = waiting(desired, actual, spec, reason);
+            state.terminated = abandoned(actual, spec, &waiting);
+            state.waiting = state.terminated.is_none().then_some(waiting);
         }
     }
 
@@ -179,6 +181,31 @@ fn waiting(desired: &Desired, actual: &Actual, spec: &ContainerSpec, waiting: &W
         reason: Some(reason.to_owned()),
         message,
     }
+}
+
+/// Returns the end of a container that still waited when the node failed its pod. As with the kubelet, it counts as killed,
+/// unless it was behind an init container: controllers read the ends of containers to learn that a pod is over.
+fn abandoned(
+    actual: &Actual,
+    spec: &ContainerSpec,
+    waiting: &core::ContainerStateWaiting,
+) -> Option<core::ContainerStateTerminated> {
+    let is_over = actual.terminal.as_ref()?.reason.is_some() && !actual.is_alive();
+    let reason = waiting.reason.as_deref()?;
+    if !is_over || spec.role == Role::Ephemeral || reason == "PodInitializing" {
+        return None;
+    }
+
+    let detail = waiting.message.as_ref().map(|message| format!(": {message}"));
+    Some(core::ContainerStateTerminated {
+        exit_code: 137,
+        reason: Some("ContainerStatusUnknown".to_owned()),
+        message: Some(format!(
+            "the pod ended while the container waited with {reason}{}",
+            detail.unwrap_or_default()
+        )),
+        ..Default::default()
+    })
 }
 
 fn terminated(desired: &Desired, actual: &Actual, ended: &Terminated) -> core::ContainerStateTerminated {

@@ -137,6 +137,29 @@ fn an_active_deadline_fails_the_pod() {
 }
 
 #[test]
+fn a_container_that_waits_at_the_deadline_ends_with_its_pod() {
+    let mut spec = simple("Never");
+    spec["activeDeadlineSeconds"] = json!(5);
+    let mut fixture = Fixture::new(spec);
+    fixture.turn();
+    let ips = vec!["10.42.0.2".into()];
+    fixture.report(Report::SandboxReady { ips });
+    let (index, reason, message) = (0, "ErrImagePull", "no such image".to_owned());
+    fixture.report(Report::ImageFailed { index, reason, message });
+    assert_eq!(fixture.waits(0), "ErrImagePull");
+
+    fixture.after(5_000);
+    let state = fixture.status().container_statuses.unwrap().remove(0).state.unwrap();
+    assert_eq!((fixture.phase().as_str(), state.waiting), ("Failed", None));
+    let end = state.terminated.unwrap();
+    assert_eq!(
+        (end.exit_code, end.reason.unwrap().as_str()),
+        (137, "ContainerStatusUnknown")
+    );
+    assert!(end.message.unwrap().contains("no such image"));
+}
+
+#[test]
 fn a_node_that_shuts_down_lets_go_of_its_pods() {
     let mut fixture = Fixture::new(simple("Always"));
     fixture.settle();
