@@ -103,6 +103,7 @@ const SECCOMP: &str = "use securityContext.seccompProfile";
 const LABEL: &str = "set it as a label";
 const NO_CNI: &str = "it is for a CNI plugin, and none runs";
 const POLICY: &str = "no CNI plugin runs: use a NetworkPolicy";
+pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const BUDGET: &str = "Sampan's evictions ignore it: use a PodDisruptionBudget";
 
 /// Annotations without effect: the kind, the beginning of the key, and the remedy.
@@ -122,7 +123,7 @@ pub const WITHOUT_EFFECT: &[(&str, &str, &str)] = &[
     ("Pod", "qos.projectcalico.org/", "use the annotations kubernetes.io/ingress-bandwidth and kubernetes.io/egress-bandwidth"),
     ("Pod", "policy.cilium.io/", POLICY),
     ("Pod", "io.cilium", NO_CNI),
-    ("Pod", "cluster-autoscaler.kubernetes.io/safe-to-evict", BUDGET),
+    ("Pod", SAFE_TO_EVICT, BUDGET),
     ("Pod", "karpenter.sh/do-not-", BUDGET),
     ("Pod", "openshift.io/required-scc", "use securityContext, and the labels of Pod Security on the namespace"),
     ("Pod", "io.kubernetes.cri", "no CRI runtime runs: use runtimeClassName and securityContext"),

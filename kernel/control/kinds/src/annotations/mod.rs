@@ -7,7 +7,7 @@ mod unenforced;
 pub(crate) use known::POD_SECURITY;
 
 use crate::{Document, pod::template_path};
-use known::{ANY, APPARMOR, OF_INTERFACE, OWN, RESTRICTING, WITHOUT_EFFECT};
+use known::{ANY, APPARMOR, OF_INTERFACE, OWN, RESTRICTING, SAFE_TO_EVICT, WITHOUT_EFFECT};
 use network_annotations::{Meaning, backends, ingress, nginx, service};
 use sampan_api::{
     Key, Selection,
@@ -106,6 +106,10 @@ fn warn_of_claim_templates(object: &Document, warnings: &mut Vec<String>) {
 
 /// Returns the warning about an annotation that does not depend on the object's fields.
 fn of_any_kind(kind: &str, key: &str, value: &str, state: &Snapshot) -> Option<String> {
+    // This allows what Sampan does anyway.
+    if key == SAFE_TO_EVICT && value == "true" {
+        return None;
+    }
     misplaced(kind, key, value)
         .or_else(|| by_name(kind, key))
         .or_else(|| no_effect(&unenforced::of_mesh(key, value, state)?))

@@ -76,6 +76,7 @@ Pod sidecar.istio.io/inject true webhook
 Pod sidecar.istio.io/inject false -
 Pod qos.projectcalico.org/egressBandwidth 1M kubernetes.io/egress-bandwidth
 Pod cluster-autoscaler.kubernetes.io/safe-to-evict false PodDisruptionBudget
+Pod cluster-autoscaler.kubernetes.io/safe-to-evict true -
 Ingress ingres.sampan.dev/fitler gate 403
 Ingress ingress.sampan.dev/rewirte / mean
 Ingress ingress.sampan.dev/rewrite v2 path
