@@ -5,6 +5,7 @@ use super::{Problem, capacity, status, volume_backups};
 use network::{conversion_webhook, endpoints, ingress, service, webhooks};
 use network_annotations::service::EXCLUDED_NODE;
 use sampan_api::{
+    LabelSelector,
     failures::Failure,
     pod_model::{is_finished, well_known},
     quantity::Resources,
@@ -12,7 +13,8 @@ use sampan_api::{
     storage::PodClaim,
     views::{
         Cluster, CronJob, CustomResourceDefinition, EndpointSlice, Event, Ingress, Node, PersistentVolume,
-        PersistentVolumeClaim, Plugin, Pod, ReplicaSet, Service, StorageClass, ValidatingWebhookConfiguration,
+        PersistentVolumeClaim, Plugin, Pod, PodDisruptionBudget, ReplicaSet, Service, StorageClass,
+        ValidatingWebhookConfiguration,
     },
 };
 use sampan_manifests::doc::{AnyObject, Doc, owned_texts};
@@ -78,6 +80,8 @@ pub enum Detail {
         last_start: String,
         last_success: String,
     },
+    /// A PodDisruptionBudget with a valid selector.
+    Budget(LabelSelector),
     /// A Service that needs endpoints, with the names of the ports that need them.
     Service {
         selector: Labels,
@@ -202,6 +206,7 @@ fn detail(doc: &Doc, has_problem: bool) -> Detail {
             }
         }
         "CronJob" => cron_job(CronJob::new(value)),
+        "PodDisruptionBudget" => budget(PodDisruptionBudget::new(value)).map_or(Detail::None, Detail::Budget),
         "Service" => service(Service::new(value)),
         "EndpointSlice" => endpoints(EndpointSlice::new(value)),
         "Ingress" => ingress(Ingress::new(value)),
@@ -265,6 +270,11 @@ fn cron_job(cron: CronJob<'_>) -> Detail {
         last_start: owned(cron.status().last_schedule_time()),
         last_success: owned(cron.status().last_successful_time()),
     }
+}
+
+fn budget(budget: PodDisruptionBudget<'_>) -> Option<LabelSelector> {
+    let selector = Deserialize::deserialize(budget.spec().selector().json()).ok()?;
+    LabelSelector::from_json(&selector).ok()
 }
 
 fn plugin(plugin: Plugin<'_>) -> Detail {

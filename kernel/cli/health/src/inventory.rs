@@ -20,7 +20,7 @@ pub const SERVERS: &str = "servers";
 
 #[rustfmt::skip]
 const RESOURCES: &[&str] = &[
-    "nodes", "namespaces", plugin::RESOURCE, CLUSTERS, "members.sampan.dev",
+    "nodes", "namespaces", plugin::RESOURCE, CLUSTERS, "members.sampan.dev", "maintenances.sampan.dev",
     "pods", "deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps", "daemonsets.apps",
     "jobs.batch", CRON_JOBS, "horizontalpodautoscalers.autoscaling",
     "services", SLICES, INGRESSES,

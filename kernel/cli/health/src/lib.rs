@@ -7,9 +7,11 @@
 //! The items "Problem of SUBJECT: …" in the docs of the rules become docs/reference/problems.md.
 mod awaited;
 mod backups;
+mod budgets;
 pub mod capacity;
 mod facts;
 mod failures;
+mod index;
 mod inventory;
 mod last_lines;
 mod read;
@@ -40,6 +42,9 @@ use serde::Serialize;
 
 /// The reason of a workload that lacks pods. Its causes are those of its pods.
 const UNAVAILABLE: &str = "Unavailable";
+
+/// The reason of a Deployment whose old pods stay while the new ones are judged.
+const ON_TRIAL: &str = "OnTrial";
 
 const TERMINATING: &str = "Terminating";
 

@@ -11,8 +11,9 @@ use super::{Problem, Severity, TERMINATING, restrictions, versions};
 use sampan_api::{
     plugin::ROLLED_BACK,
     views::{
-        AuthorityRotation, Cluster, Event, Member, PersistentVolume, PersistentVolumeClaim, Plugin, Service,
-        ServiceSpec, VolumeAttachment, VolumeError, VolumeSnapshot, VolumeSnapshotError,
+        AuthorityRotation, Cluster, Event, Maintenance, MaintenanceStatus, Member, PersistentVolume,
+        PersistentVolumeClaim, Plugin, Service, ServiceSpec, VolumeAttachment, VolumeError, VolumeSnapshot,
+        VolumeSnapshotError,
     },
 };
 use sampan_kinds::event::last_seen;
@@ -57,6 +58,7 @@ fn of_kind(doc: &Doc) -> Option<Problem> {
         "CustomResourceDefinition" => Problem::with_status(doc, &["NamesAccepted", "Established"], "False"),
         "Plugin" => plugin(doc),
         "Cluster" => rotation(Cluster::new(value)),
+        "Maintenance" => maintenance(Maintenance::new(value)),
         "Member" => member(Member::new(value)),
         "Event" => warning(Event::new(value)),
         "" => custom::of(doc.object()),
@@ -101,6 +103,16 @@ fn member(member: Member<'_>) -> Option<Problem> {
     let problem = |reason: &str, why: &str| (!why.is_empty()).then(|| Problem::wrong(reason, why));
     problem("EncryptionFailed", status.encryption().problem())
         .or_else(|| problem("AuditLogFailed", status.audit_problem()))
+}
+
+/// - Problem of nodes: `sampan maintain` or `sampan upgrade` has stopped at a failure (`MaintenanceFailed`). See
+///   docs/operations/patching.md.
+fn maintenance(maintenance: Maintenance<'_>) -> Option<Problem> {
+    let status = maintenance.status();
+    let is_upgrade = !maintenance.spec().task().files().is_empty();
+    let command = if is_upgrade { "upgrade" } else { "maintain" };
+    let message = format!("{}: run `sampan {command}` with --resume or --cancel", status.message());
+    (status.phase() == MaintenanceStatus::PHASE_FAILED).then(|| Problem::wrong("MaintenanceFailed", &message))
 }
 
 /// - Problem of servers: A rotation of the authority is unfinished (`RotationUnfinished`). See docs/operations/authority.md.

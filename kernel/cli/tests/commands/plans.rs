@@ -4,7 +4,7 @@ use harness::test_server::{Done, TestServer};
 use serde_json::{Value, json};
 
 /// Starts a server with a node that has room for pods.
-fn server_with_a_node() -> TestServer {
+pub fn server_with_a_node() -> TestServer {
     let stage = TestServer::with(
         tempfile::tempdir().unwrap(),
         &["--no-agent", "--node-monitor-grace-period=86400"],
@@ -15,7 +15,7 @@ fn server_with_a_node() -> TestServer {
 }
 
 #[track_caller]
-fn assert_plan(done: &Done, code: i32, texts: &[&str]) {
+pub fn assert_plan(done: &Done, code: i32, texts: &[&str]) {
     assert_eq!(done.code, code, "{done:?}");
     let all = format!("{}{}", done.out, done.err);
     let all = all
@@ -186,7 +186,7 @@ fn a_plugin_that_fails_in_a_plan_is_not_rolled_back() {
 }
 
 /// Reports a pod as ready, as its node would.
-fn start(stage: &TestServer, pod: &str) {
+pub fn start(stage: &TestServer, pod: &str) {
     stage.until(&format!("get pod {pod} -o jsonpath={{.spec.nodeName}}"), |node| {
         node == "n1"
     });

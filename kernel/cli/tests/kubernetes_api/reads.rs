@@ -46,7 +46,10 @@ fn only_health_and_version_need_no_credentials() {
             .contains("[+]etcd-readiness ok\n")
     );
     assert_eq!(anonymous("/livez/etcd", &[]).body, "ok");
-    assert!(api.get("/version").head.contains("x-kubernetes-pf-flowschema-uid"));
+    assert_eq!(anonymous("/livez/ping", &["Authorization: Bearer a.b.c"]).body, "ok");
+    for path in ["/version", "/livez/ping", "/readyz", "/healthz"] {
+        assert!(api.get(path).head.contains("x-kubernetes-pf-flowschema-uid"), "{path}");
+    }
     for (path, text) in [
         ("/", "\"/apis/apps/v1\""),
         ("/statusz", "Binary version: 1."),

@@ -18,8 +18,8 @@ pub mod watches;
 pub use liveness::{NodeLiveness, unknown as status_of_silent_node};
 pub use peer_service::PeersService;
 pub use service::{
-    Discovery, Kinds, NodeCounters, Objects, Reader, Writer, admit_controller_plan, applying, check_write,
-    plugin_deletions, plugins,
+    BUDGET_CAUSE, Discovery, Kinds, NodeCounters, Objects, Reader, Writer, admit_controller_plan, applying,
+    check_write, plugin_deletions, plugins,
 };
 
 /// Size limit of a unary request.

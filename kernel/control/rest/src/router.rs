@@ -22,6 +22,10 @@ use http::{HeaderMap, Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_http::introspection::health;
+use std::time::Duration;
+
+/// The time for which a health check waits for the check of its credentials.
+const CLASSIFY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Answers a request.
 pub async fn route(
@@ -46,6 +50,7 @@ pub async fn route(
     match (first, path) {
         ("version", "" | "/") if is_get => return version(&api, has_credentials).await,
         _ if is_get && health::ENDPOINTS.contains(&first) => {
+            classify(&api).await;
             let page = health::serve(first, path, uri.query().unwrap_or_default(), config.checks(first));
             return page.map(response::page).ok_or_else(Failure::no_such_path);
         }
@@ -139,6 +144,14 @@ async fn within_version(
         return extensions::serve(&api, request).await;
     }
     Err(failure)
+}
+
+/// Lets flow control name the FlowSchema of a health check, by which clients learn that the server has flow control. The
+/// check's result never depends on that.
+async fn classify(api: &Backend) {
+    if api.has_credentials() {
+        let _ = tokio::time::timeout(CLASSIFY_TIMEOUT, api.admit()).await;
+    }
 }
 
 /// Answers `/version`. Wrong credentials count as none; valid ones subject the request to flow control.

@@ -23,8 +23,8 @@ impl Client {
         }
     }
 
-    /// Notes an answered request. `may_be_valid` is false if it has no credentials, or they were refused. The token of a health
-    /// check is not verified, so only a request that has reached flow control proves one.
+    /// Notes an answered request. `may_be_valid` is false if it has no credentials, or they were refused. A health check passes
+    /// with any token, so only a request that has reached flow control proves one.
     pub fn note(&self, request: &RestRequest, may_be_valid: bool) {
         let flow = request.flow();
         if may_be_valid && (flow.is_admitted || flow.uids.is_some()) {

@@ -42,7 +42,7 @@ pub use build::{BaseImage, BaseLayers, BuildSource, build_archive, resolve_owner
 pub use config::ImageConfig;
 pub use files::{FileContent, FileEntry, FileKind, Files, LocalFile, files_below};
 pub use peers::{Chunks, FindPeers, Peer};
-pub use pull::{NodeOptions, Progress};
+pub use pull::{NodeOptions, Origin, Progress};
 pub use reserve::FreeSpace;
 #[cfg(target_os = "linux")]
 pub use rootfs::{Prepared, PreparedComponent};

@@ -94,7 +94,7 @@ impl<'a> Peers<'a> {
         let each = failures.iter().map(|(name, reason)| format!("; node {name}: {reason}"));
         ImageError::NotFound {
             image: image.familiar(),
-            place: format!("on a ready node, although it was loaded{}", String::from_iter(each)),
+            place: format!("on a ready node{}", String::from_iter(each)),
         }
     }
 

@@ -59,10 +59,19 @@ struct Pull<'a> {
     report: &'a (dyn Fn(Progress) + Send + Sync),
 }
 
+/// How the nodes that an image is copied from have got it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Loaded,
+    /// From its registry, without credentials.
+    Public,
+}
+
 /// Where the blobs of a manifest come from.
 struct Sources<'a> {
     peers: Peers<'a>,
     registry: Option<&'a Registry>,
+    is_public: bool,
 }
 
 impl Store {
@@ -123,7 +132,7 @@ impl Store {
         pull.run(&registry, &failures).await
     }
 
-    /// Copies an image that was built or loaded on other nodes, and stores it as loaded, in place of the name's image.
+    /// Copies an image from other nodes, and stores it with the origin that it has there, in place of the name's image.
     /// The caller vouches that the name refers to `top`, whose manifest for this node is `manifest`.
     ///
     /// # Errors
@@ -133,6 +142,7 @@ impl Store {
         reference: &Reference,
         [top, manifest]: [Digest; 2],
         peers: Vec<Peer>,
+        origin: Origin,
         unpacks: bool,
     ) -> Result<Image> {
         let peers = Peers::only_source(peers, manifest);
@@ -150,7 +160,12 @@ impl Store {
             node: NodeOptions { unpacks, peers: None },
             report: &|_| {},
         };
-        pull.fetch_image(&Sources { peers, registry: None }, selected).await
+        let sources = Sources {
+            peers,
+            registry: None,
+            is_public: origin == Origin::Public,
+        };
+        pull.fetch_image(&sources, selected).await
     }
 }
 
@@ -165,6 +180,7 @@ impl Pull<'_> {
         let sources = Sources {
             peers: Peers::before_registry(self.node.peers, selected.descriptor.digest),
             registry: Some(registry),
+            is_public: registry.is_anonymous(),
         };
         self.fetch_image(&sources, selected).await
     }
@@ -208,17 +224,17 @@ impl Pull<'_> {
 
         let store = self.store.clone();
         let name = self.reference.clone();
-        let login = sources.registry.map(|registry| registry.login);
+        let login = sources.registry.and_then(|registry| registry.login);
+        let is_public = sources.is_public;
+        let is_pulled = is_public || sources.registry.is_some();
         let image = blocking(move || {
             store.inner.blobs.put(&bytes)?;
-            match login {
-                Some(login) => store.adopt_pulled(&name, top, &descriptor, login),
-                // A load during the copy has brought a newer image.
-                None => store
-                    .resolve(&name)
-                    .filter(|now| Some(now) != before.as_ref())
-                    .map_or_else(|| store.adopt(&name, top, &descriptor), Ok),
+            if is_pulled {
+                return store.adopt_pulled(&name, top, &descriptor, login, is_public);
             }
+            // A load during the copy has brought a newer image.
+            let newer = store.resolve(&name).filter(|now| Some(now) != before.as_ref());
+            newer.map_or_else(|| store.adopt(&name, top, &descriptor), Ok)
         });
         let image = image.await?;
 

@@ -93,6 +93,9 @@ pub struct Image {
     /// Whether it came only from a registry. An image that was built or loaded may exist nowhere else.
     #[serde(default)]
     pub pulled: bool,
+    /// Whether its registry has sent it without any credentials, also without the node's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub public: bool,
     /// The fingerprints of the pods' credentials with which it was pulled, the latest first. Empty: every pod may use it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     logins: Vec<Digest>,
@@ -102,6 +105,7 @@ impl Image {
     /// Keeps the origin and the logins that the same manifest had before a pull.
     fn inherit(&mut self, before: &Image) {
         self.pulled = before.pulled;
+        self.public |= before.public;
         if self.logins.is_empty() || before.logins.is_empty() {
             return self.logins.clear();
         }
@@ -291,9 +295,10 @@ impl Store {
         top: Digest,
         manifest: &Descriptor,
         login: Option<Digest>,
+        is_public: bool,
     ) -> Result<Image> {
         let mut image = self.describe(reference, top, manifest)?;
-        (image.pulled, image.logins) = (true, Vec::from_iter(login));
+        (image.pulled, image.public, image.logins) = (true, is_public, Vec::from_iter(login));
         let mut names = self.inner.names.lock();
         let named = names.all().find(|known| known.name == image.name);
         if let Some(before) = named
@@ -322,6 +327,7 @@ impl Store {
             manifest: manifest.digest,
             size,
             pulled: false,
+            public: false,
             logins: Vec::new(),
             created: inspected.created,
             platform: inspected.platform.to_string(),

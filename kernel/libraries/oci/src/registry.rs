@@ -99,6 +99,11 @@ impl Registry {
         Self { original, ..self }
     }
 
+    /// Returns whether anybody would get what this client gets. A mirror may have credentials of its own.
+    pub fn is_anonymous(&self) -> bool {
+        self.credentials.secret.is_none() && self.original.is_none()
+    }
+
     /// Returns host and port, for messages.
     pub fn name(&self) -> &str {
         self.image.registry()

@@ -14,6 +14,9 @@ use tonic::{Status, transport::Endpoint};
 const FIND_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time for a server that asks other nodes in turn.
+const COPIES_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Flow control window of a blob, in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
 
@@ -23,7 +26,7 @@ pub struct ImagePeers {
     pub credentials: Arc<Credentials>,
 }
 
-/// What the name of a built or loaded image means in the cluster.
+/// What the name of an image means in the cluster, by the word of the servers.
 pub struct Record {
     /// The manifest, or the index from which it was selected.
     pub digest: Digest,
@@ -73,6 +76,34 @@ impl ImagePeers {
             manifest,
             peers,
         }))
+    }
+
+    /// Returns the copies that may stand in for a registry, one for each platform.
+    ///
+    /// # Errors
+    /// If no server tells, or with the reason why the copy of some node does not count.
+    pub async fn copies(&self, image: &str, reference: &Reference) -> Result<Vec<Record>, ApiError> {
+        let request = rpc::FindCopiesRequest {
+            image: image.to_owned(),
+            name: reference.familiar(),
+        };
+        let mut sources = self.plane.image_sources();
+        let found = tokio::time::timeout(COPIES_TIMEOUT, sources.find_copies(request)).await;
+        let found = found
+            .map_err(|_| ApiError::unavailable("no server answers"))??
+            .into_inner();
+        if !found.refusal.is_empty() {
+            return Err(ApiError::unavailable(found.refusal));
+        }
+
+        let record = |copy: rpc::ImageCopy| {
+            Some(Record {
+                digest: copy.digest.parse().ok()?,
+                manifest: copy.manifest.parse().ok()?,
+                peers: Vec::from_iter(copy.peers.into_iter().filter_map(|peer| self.connect(peer, image))),
+            })
+        };
+        Ok(found.copies.into_iter().filter_map(record).collect())
     }
 
     async fn find(&self, request: rpc::FindImageRequest) -> Result<(Option<rpc::LoadedImage>, Vec<Peer>), ApiError> {

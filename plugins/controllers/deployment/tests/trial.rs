@@ -344,9 +344,12 @@ fn late_reports_are_not_taken_for_a_lack_of_traffic() {
 
 #[test]
 fn pods_that_get_no_requests_do_not_pass_before_the_loss_of_their_node_is_noticed() {
-    let mut world = World::under_traffic(1, 2, |is_new, _| if is_new { 1.0 } else { 0.0 });
-    world.new_pods_away_until = 60_000;
-    assert_eq!(world.release().0, "RequestsFail");
+    for patience in ["10", "2"] {
+        let mut world = World::under_traffic(1, 2, |is_new, _| if is_new { 1.0 } else { 0.0 });
+        world.patch(json!({"metadata": {"annotations": {"rollout.sampan.dev/patience-seconds": patience}}}));
+        world.new_pods_away_until = 60_000;
+        assert_eq!(world.release().0, "RequestsFail", "{patience}");
+    }
 }
 
 #[test]

@@ -38,12 +38,7 @@ impl Relations<'_> {
     fn without_pods(&self, service: &Reference, selector: &Labels) -> Option<Problem> {
         let mut is_idle = false;
         let mut is_wanted = false;
-        for facts in self
-            .inventory
-            .lists
-            .values()
-            .flat_map(|list| list.within(&service.namespace))
-        {
+        for facts in self.index.candidates(&service.namespace, selector) {
             let (labels, wants_pods) = match &facts.detail {
                 Detail::Pod { labels, .. } if is_troubled(facts) => (labels, true),
                 Detail::Workload { labels, wants_pods } => (labels, *wants_pods),
@@ -81,8 +76,8 @@ impl Relations<'_> {
         if !["", namespace].contains(&self.namespace) || self.served.contains_key(&(namespace, name)) {
             return None;
         }
-        let mut all = self.inventory.complete("services")?.within(namespace);
-        let Some(service) = all.find(|known| known.object.name == name) else {
+        self.inventory.complete("services")?;
+        let Some(service) = self.index.named("services", namespace, name) else {
             let message = format!("its webhook's Service {namespace}/{name} does not exist");
             return Some(Problem::wrong("ServiceMissing", &message));
         };
@@ -99,10 +94,9 @@ impl Relations<'_> {
 
     /// - Problem of the network: A Service that an Ingress names is missing (`ServiceMissing`).
     pub(super) fn missing_service(&self, ingress: &Reference, services: &[String]) -> Option<Problem> {
-        let all = self.inventory.complete("services")?;
-        let name = services
-            .iter()
-            .find(|name| all.within(&ingress.namespace).all(|known| known.object.name != **name))?;
+        self.inventory.complete("services")?;
+        let is_missing = |name: &&String| self.index.named("services", &ingress.namespace, name).is_none();
+        let name = services.iter().find(is_missing)?;
         Some(Problem::wrong(
             "ServiceMissing",
             &format!("Service \"{name}\" not found"),

@@ -29,6 +29,7 @@ pub fn of(doc: &Doc) -> Option<Problem> {
         .or_else(|| Problem::with_status(doc, &["ReplicaFailure"], "True"))
         .or_else(|| Problem::with_status(doc, &["Progressing"], "False"))
         .or_else(|| too_few(doc, progress.ready, "ready"))
+        .or_else(|| trial::running(doc))
         .or_else(|| too_few(doc, progress.updated?, "up to date"))
         .or_else(|| unobserved(doc, progress.observed_generation))
 }

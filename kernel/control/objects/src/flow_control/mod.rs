@@ -40,6 +40,9 @@ const MAX_SEATS: usize = 10;
 /// Subresources whose requests last as long as their client wants.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
+/// The paths of health checks, which must answer however busy the server is.
+const HEALTH_CHECKS: [&str; 3] = ["healthz", "livez", "readyz"];
+
 /// The schemas and the seats of one server.
 #[derive(Default)]
 pub struct FlowControl {
@@ -54,6 +57,16 @@ struct Index {
     /// The precedence of each schema, and the uid of each level, by name.
     precedences: HashMap<Arc<str>, i32>,
     level_uids: HashMap<Arc<str>, Arc<str>>,
+}
+
+fn needs_seat(action: &Action<'_>) -> bool {
+    match action {
+        Action::Resource(on) => on.verb != "watch" && !STREAMS.contains(&on.subresource),
+        Action::Path { path, .. } => !path
+            .split('/')
+            .nth(1)
+            .is_some_and(|first| HEALTH_CHECKS.contains(&first)),
+    }
 }
 
 impl FlowControl {
@@ -79,8 +92,7 @@ impl FlowControl {
         };
         request.flow().uids = Some([schema.uid.clone(), level_uid.clone()]);
 
-        let lasts = matches!(action, Action::Resource(on) if on.verb == "watch" || STREAMS.contains(&on.subresource));
-        if !lasts {
+        if needs_seat(&action) {
             let labels = [schema.name.as_str(), schema.level_name()];
             let width = match &action {
                 Action::Resource(on) if on.verb == "list" && on.name.is_empty() => {

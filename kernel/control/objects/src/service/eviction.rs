@@ -22,6 +22,9 @@ use serde_json::json;
 /// The resource of PodDisruptionBudgets.
 const BUDGETS: &str = "poddisruptionbudgets.policy";
 
+/// The field of the cause with which budgets refuse an eviction.
+pub const BUDGET_CAUSE: &str = "DisruptionBudget";
+
 /// Maximum number of attempts while others use the same budget. For each failed one another eviction has succeeded.
 const ATTEMPTS: usize = 64;
 
@@ -98,11 +101,9 @@ fn decide(key: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Write>, Ap
     let Some((name, budget)) = meant.next() else {
         return Ok(None);
     };
-    if meant.next().is_some() {
-        let message = format!(
-            "{key} has more than one PodDisruptionBudget, which eviction does not support: delete all but one, or the pod"
-        );
-        return Err(ApiError::internal(message));
+    let others = Vec::from_iter(meant.map(|(other, _)| other.name));
+    if !others.is_empty() {
+        return Err(overlap(key, &format!("{}, {}", name.name, others.join(", "))));
     }
 
     let spec: Spec = budget.field("spec")?;
@@ -138,7 +139,17 @@ fn refused(why: String) -> ApiError {
     ApiError {
         reason: Reason::TooManyRequests,
         message: "Cannot evict pod as it would violate the pod's disruption budget.".to_owned(),
-        causes: vec![Cause::new("DisruptionBudget", why)],
+        causes: vec![Cause::new(BUDGET_CAUSE, why)],
+    }
+}
+
+/// As in Kubernetes, the reason tells clients that no later attempt would pass.
+fn overlap(pod: &Key, budgets: &str) -> ApiError {
+    let why = format!("the budgets {budgets} select the same pod: delete all but one, or narrow their selectors");
+    ApiError {
+        reason: Reason::Internal,
+        message: format!("{pod} has more than one PodDisruptionBudget, which eviction does not support; {why}"),
+        causes: vec![Cause::new(BUDGET_CAUSE, why)],
     }
 }
 

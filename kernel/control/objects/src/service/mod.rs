@@ -46,6 +46,7 @@ mod watch;
 
 pub use custom::Kinds;
 pub use discovery::Discovery;
+pub use eviction::BUDGET_CAUSE;
 pub use metrics::NodeCounters;
 pub use planned::{admit_controller_plan, applying, check_write};
 

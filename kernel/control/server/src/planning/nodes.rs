@@ -2,15 +2,17 @@
 //!
 //! On a node that is ready, a new pod becomes ready once it has its objects, a deleted one ends, and volumes are created and
 //! erased at once. A pod that is not ready when the plan begins stays so. Programs in pods remove their finalizers.
-//! No Job ends, so none has a deadline, and no CronJob starts further ones.
+//! No Job ends by itself, so none has a deadline, and no CronJob starts further ones. The deleted pod of a Job fails.
 use super::{pod_needs, workloads};
 use sampan_api::{
     Key, Object, Operation, Plan, Write, definition,
     plan::Deletion,
-    pod_model::conditions,
+    pod_model::{conditions, is_finished},
     storage,
     time::Timestamp,
-    views::{CronJobSpec, JobSpec, PersistentVolumeSpec, PersistentVolumeStatus, PodCondition, VolumeDataStatus},
+    views::{
+        CronJobSpec, JobSpec, PersistentVolumeSpec, PersistentVolumeStatus, PodCondition, PodStatus, VolumeDataStatus,
+    },
 };
 use sampan_replica::{ReplicaHandle, origin};
 use sampan_state::{Event, EventKind, Snapshot, node_of};
@@ -22,12 +24,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// Keeps a pod until its Job has counted its end.
+const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
+
 /// The finalizers that servers and built-in plugins remove, beside those with Sampan's domain.
 const SIMULATED_FINALIZERS: [&str; 8] = [
     "kubernetes",
     "foregroundDeletion",
     "orphan",
-    "batch.kubernetes.io/job-tracking",
+    JOB_TRACKING,
     "kubernetes.io/pv-protection",
     "kubernetes.io/pvc-protection",
     "kubernetes.io/vac-protection",
@@ -177,6 +182,11 @@ impl IdealNodes {
 fn serve(object: &Object) -> Option<Operation> {
     let meta = &object.metadata;
     if object.kind == "Pod" {
+        let has_ended = is_finished(PodStatus::new(&object.field_value("status")).phase());
+        if !has_ended && meta.finalizers.iter().any(|finalizer| finalizer == JOB_TRACKING) {
+            return Some(Operation::MergeStatus(json!({"status": {"phase": "Failed"}})));
+        }
+
         let has_grace = meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0);
         return has_grace.then(|| {
             Operation::Delete(Deletion {

@@ -2,7 +2,7 @@
 use super::{
     budget::{Budget, HORIZON},
     fork::{Blueprint, ForkedServer},
-    nodes::IdealNodes,
+    nodes::{IdealNodes, is_node_ready},
     steps::Steps,
     trace::Trace,
     workloads,
@@ -13,7 +13,7 @@ use crate::{
 };
 use sampan_api::{ApiError, Key, Object, Revision, Selection, rpc, storage, views::PersistentVolumeClaimStatus};
 use sampan_auth::pki::Identity;
-use sampan_replica::{Batch, Fork, leader_loop::LeaderLoop, origin};
+use sampan_replica::{Batch, Fork, leader_loop::LeaderLoop, origin, peers};
 use sampan_state::{Event, EventKind, Snapshot, Store};
 use std::{sync::Arc, time::Duration};
 
@@ -39,12 +39,20 @@ pub struct Simulation<'a> {
     /// True if pods waited for a node or workloads for pods before the steps.
     pub has_rivals: bool,
     /// The ids of the real servers that vote.
-    pub voters: Vec<u64>,
+    voters: Vec<u64>,
     /// The limit that has ended the run.
     pub incomplete: Option<String>,
     budget: &'a Budget,
     /// The revision up to which the native loops have seen the changes.
     native_revision: Revision,
+}
+
+/// The loss of the majority of the servers.
+pub struct LostMajority {
+    /// A lost server.
+    pub server: String,
+    pub left: usize,
+    pub voters: usize,
 }
 
 impl<'a> Simulation<'a> {
@@ -65,6 +73,29 @@ impl<'a> Simulation<'a> {
 
     pub fn state(&self) -> Snapshot {
         self.server.fork.replica.snapshot()
+    }
+
+    pub fn lost_majority(&self) -> Option<LostMajority> {
+        let lost_nodes = &self.steps.lost_nodes;
+        if lost_nodes.is_empty() {
+            return None;
+        }
+
+        let real = &self.trace.base;
+        let mut voters = peers::members(real);
+        voters.retain(|member| self.voters.contains(&member.id));
+        let is_down = |name: &str| real.get(&Key::new("nodes", "", name)).is_some() && !is_node_ready(name, real);
+        let left = voters
+            .iter()
+            .filter(|member| !lost_nodes.contains(&member.name) && !is_down(&member.name));
+        let left = left.count();
+
+        let lost = voters.iter().find(|member| lost_nodes.contains(&member.name))?;
+        (left * 2 <= voters.len()).then(|| LostMajority {
+            server: lost.name.clone(),
+            left,
+            voters: voters.len(),
+        })
     }
 
     pub fn run(mut self, who: &Identity, steps: &[rpc::PlanStep]) -> Self {
@@ -104,6 +135,10 @@ impl<'a> Simulation<'a> {
             }
             // A caller without rights must not keep the server's only turn.
             if self.steps.are_all_refused() {
+                return Ok(());
+            }
+            // Without a leader no loop runs.
+            if has_acted && self.lost_majority().is_some() {
                 return Ok(());
             }
 

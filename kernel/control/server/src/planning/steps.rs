@@ -11,13 +11,13 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
-use sampan_objects::{Writer, status_of_silent_node};
+use sampan_objects::{BUDGET_CAUSE, Writer, status_of_silent_node};
 use sampan_replica::origin;
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::collections::VecDeque;
 
-/// An eviction that a disruption budget has refused. As in a drain, it is tried again and holds up no other step.
+/// An eviction that disruption budgets have refused. As in a drain, it is tried again and holds up no other step.
 pub struct Blocked {
     index: usize,
     pub pod: Key,
@@ -113,7 +113,7 @@ impl Steps {
                     }));
                 }
             }
-            (Err(error), Some(pod)) if is_eviction && error.reason == Reason::TooManyRequests => {
+            (Err(error), Some(pod)) if is_eviction && is_blocked(&error) => {
                 let why = error
                     .causes
                     .first()
@@ -167,6 +167,10 @@ impl Steps {
         results.resize(self.all.len(), unmade);
         results
     }
+}
+
+fn is_blocked(error: &ApiError) -> bool {
+    error.reason == Reason::TooManyRequests || error.causes.iter().any(|cause| cause.field == BUDGET_CAUSE)
 }
 
 async fn make(

@@ -135,7 +135,7 @@ impl Parts<'_> {
                 replica: self.replica.clone(),
                 nodes: self.nodes.clone(),
             },
-            image_sources: ImageSources::new(self.replica.clone(), self.peers.clone()),
+            image_sources: ImageSources::new(self.replica.clone(), self.peers.clone(), self.nodes.clone()),
             rollouts: Rollouts {
                 replica: self.replica.clone(),
                 peers: self.peers.clone(),

@@ -38,7 +38,6 @@ use sampan_objects::{RpcResult, Writer};
 use sampan_replica::origin;
 use sampan_state::Snapshot;
 use selection::{Cascade, Successors};
-use stateful_sets::STATEFUL_SETS;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tonic::{Request, Response};
@@ -71,18 +70,11 @@ enum Work {
 impl Work {
     /// Returns a refusal for each deleted claim that stays deleted, although a StatefulSet would need it.
     fn empty_claims(&self, namespace: &str, excerpt: &Excerpt, state: &Snapshot) -> Vec<UndoStep> {
-        let mut missing = stateful_sets::missing_claims(namespace, excerpt, state);
         let written = match self {
             Work::Change(reversal) => Vec::from_iter(reversal.rescaled()),
             Work::Deletion(restoration) => restoration.objects().collect(),
         };
-        for (key, _) in &written {
-            missing.remove(*key);
-        }
-
-        let sets = written.into_iter().filter(|(key, _)| key.resource == STATEFUL_SETS);
-        sets.flat_map(|(key, set)| stateful_sets::refusals(key, set, &missing))
-            .collect()
+        stateful_sets::empty_claims(&written, || stateful_sets::missing_claims(namespace, excerpt, state))
     }
 
     /// Makes the writes. A rehearsal goes on after a refusal, to find all of them.

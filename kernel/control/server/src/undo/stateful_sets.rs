@@ -33,8 +33,24 @@ pub fn missing_claims(namespace: &str, excerpt: &Excerpt, state: &Snapshot) -> B
     gone.chain(ending.map(|(key, _)| key)).collect()
 }
 
+/// Returns the refusals for the StatefulSets among the objects that an undo writes. `missing` lists claims, so it is called only if
+/// there is one.
+pub fn empty_claims(written: &[(&Key, &Object)], missing: impl FnOnce() -> BTreeSet<Key>) -> Vec<UndoStep> {
+    let sets = Vec::from_iter(written.iter().filter(|(key, _)| key.resource == STATEFUL_SETS));
+    if sets.is_empty() {
+        return Vec::new();
+    }
+
+    let mut missing = missing();
+    for (key, _) in written {
+        missing.remove(*key);
+    }
+    let of_sets = sets.into_iter().flat_map(|(key, set)| refusals(key, set, &missing));
+    of_sets.collect()
+}
+
 /// Returns a refusal for each of the missing claims that a pod of this StatefulSet would use.
-pub fn refusals(key: &Key, set: &Object, missing: &BTreeSet<Key>) -> Vec<UndoStep> {
+fn refusals(key: &Key, set: &Object, missing: &BTreeSet<Key>) -> Vec<UndoStep> {
     let spec = set.field_value("spec");
     let spec = StatefulSetSpec::new(&spec);
     let first = spec.ordinals().start();
@@ -56,4 +72,24 @@ pub fn refusals(key: &Key, set: &Object, missing: &BTreeSet<Key>) -> Vec<UndoSte
         step(Some(claim), Outcome::Refused, why)
     };
     missing.iter().filter(|claim| is_used(claim)).map(refusal).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn claims_are_listed_only_for_a_stateful_set() {
+        let spec = json!({"replicas": 1, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
+        let object = Object::default().with_field("spec", &spec);
+        let deployment = Key::new("deployments.apps", "shop", "db");
+        assert!(empty_claims(&[(&deployment, &object)], || panic!("the claims are listed")).is_empty());
+
+        let set = Key::new(STATEFUL_SETS, "shop", "db");
+        let claim = Key::new(storage::CLAIMS, "shop", "data-db-0");
+        let missing = || BTreeSet::from([claim.clone()]);
+        assert_eq!(empty_claims(&[(&set, &object)], missing).len(), 1);
+        assert!(empty_claims(&[(&set, &object), (&claim, &object)], missing).is_empty());
+    }
 }

@@ -60,8 +60,8 @@ impl Store {
     }
 
     /// Returns a blob for another node, if an image of that repository has it, or is being pulled with it. So no manifest of
-    /// another repository leads to the layers of a private image. The manifest of a pulled image is withheld: only its
-    /// registry may tell the digests of the layers, after it has checked the credentials. Blocks.
+    /// another repository leads to the layers of a private image. The manifest of a pulled image is withheld unless it is
+    /// public: only its registry may tell the digests of the layers, after it has checked the credentials. Blocks.
     pub fn offer(&self, image: &Reference, digest: Digest) -> Option<BlobReader> {
         let blobs = &self.inner.blobs;
         let repository = image.name();
@@ -76,7 +76,7 @@ impl Store {
         let blob = images.find_map(|image| {
             let bytes = blobs.document(&image.manifest).ok()?;
             if image.manifest == digest {
-                return (!image.pulled).then(|| Descriptor::new("", digest, bytes.len() as u64));
+                return (!image.pulled || image.public).then(|| Descriptor::new("", digest, bytes.len() as u64));
             }
             let manifest = Manifest::parse(&bytes, "manifest").ok()?;
             manifest.blobs().find(|blob| blob.digest == digest).cloned()

@@ -3,10 +3,10 @@
 use crate::{
     fake_registry::{FakeServer, Reply},
     registry_failures::Artifact,
-    support::{TempStore, name, quiet},
+    support::{TempStore, name, options, quiet},
 };
 use futures::{FutureExt, StreamExt, stream};
-use sampan_images::{BuildSource, Chunks, Digest, NodeOptions, Peer, PullOptions, Reference, Store};
+use sampan_images::{Auth, BuildSource, Chunks, Digest, NodeOptions, Origin, Peer, PullOptions, Reference, Store};
 use std::{
     io::Read,
     sync::{
@@ -156,12 +156,11 @@ async fn a_slow_peer_is_kept_only_while_it_waits_for_the_registry_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pulled_image_is_offered_only_by_layer_and_within_its_repository() {
+async fn a_pulled_image_is_offered_only_within_its_repository() {
     let ((server, image, _), holder) = (registry(), TempStore::new());
-    let pulled = holder.store.pull(&image, &PullOptions::default(), quiet).await.unwrap();
+    holder.store.pull(&image, &PullOptions::default(), quiet).await.unwrap();
     let layer = Digest::of(&Artifact::new().module);
     assert!(holder.store.offer(&image, layer).is_some());
-    assert!(holder.store.offer(&image, pulled.manifest).is_none());
     assert!(
         holder
             .store
@@ -180,7 +179,7 @@ async fn a_loaded_image_is_copied_only_with_the_digest_that_the_caller_names() {
         let peers = vec![peer("n1", &holder.store, &image, send)];
         copier
             .store
-            .copy_from_peers(&image, [built.digest, built.manifest], peers, false)
+            .copy_from_peers(&image, [built.digest, built.manifest], peers, Origin::Loaded, false)
     };
     let refusal = copy(wrong).await.unwrap_err().to_string();
     assert!(refusal.contains("node n1: it has sent another manifest"), "{refusal}");
@@ -190,4 +189,36 @@ async fn a_loaded_image_is_copied_only_with_the_digest_that_the_caller_names() {
     let other = copier.store.build(&image, BuildSource::Wasm { path }).await.unwrap();
     assert_ne!(other, built);
     assert_eq!(copy(whole).await.unwrap(), built, "a copy replaces an outdated image");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pulled_image_is_copied_only_if_it_was_pulled_without_any_credentials() {
+    let (server, image, _) = registry();
+    let copy_after_pull_with = async |auth| {
+        let (holder, copier) = (TempStore::new(), TempStore::new());
+        let pulled = holder.store.pull(&image, &options(auth), quiet).await.unwrap();
+        let peers = vec![peer("n1", &holder.store, &image, whole)];
+        let digests = [pulled.digest, pulled.manifest];
+        let copy = copier
+            .store
+            .copy_from_peers(&image, digests, peers, Origin::Public, false);
+        (pulled, copy.await)
+    };
+
+    let (pulled, copy) = copy_after_pull_with(Auth::Anonymous).await;
+    assert!(pulled.public);
+    assert_eq!(copy.unwrap(), pulled);
+
+    let logins = format!(
+        r#"{{"auths": {{"{}": {{"username": "a", "password": "b"}}}}}}"#,
+        server.address
+    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, &logins).unwrap();
+    let of_pod = Auth::Config(logins.into_bytes());
+    let of_node = Auth::ConfigFile(file.path().to_owned());
+    for auth in [of_pod, of_node] {
+        let (pulled, copy) = copy_after_pull_with(auth).await;
+        assert!(!pulled.public && copy.is_err(), "{copy:?}");
+    }
 }

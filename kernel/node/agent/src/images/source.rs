@@ -1,14 +1,15 @@
 //! Decides which image a name means for a container, and where the node gets it.
 //!
 //! The cluster's record decides for a name that was built or loaded, and the pull policy for any other. A container that starts
-//! again keeps the node's copy where nobody answers. A new one waits.
+//! again keeps the node's copy where nobody answers. A new one waits, or takes a public copy from other nodes if its policy
+//! allows an old image.
 //!
 //! Keeps the invariant N40 of `docs/internals/node.md`.
 use super::{ImagePullError, Images, PresentImage, PullRights, ensured};
 use crate::image_peers::Record;
 use sampan_api::ApiError;
 use sampan_client::{Backoff, is_unanswered};
-use sampan_images::{Image, ImageError, Reference};
+use sampan_images::{Image, ImageError, Origin, Reference};
 use std::time::{Duration, Instant};
 
 /// Time for which a new container asks again for the record. A failure would cost it the back-off of pulls.
@@ -103,7 +104,7 @@ impl Request<'_> {
             let digests = [record.digest, record.manifest];
             let peers = std::mem::take(&mut record.peers);
             match store
-                .copy_from_peers(reference, digests, peers, !self.images.rootless)
+                .copy_from_peers(reference, digests, peers, Origin::Loaded, !self.images.rootless)
                 .await
             {
                 Ok(image) => copy = Some(transfer(begun, &image)),
@@ -158,13 +159,55 @@ impl Request<'_> {
 
         // The registry could name a newer image only for a tag that came from there.
         let may_stand_in = |image: &Image| self.rights.is_restart || self.reference.digest().is_some() || !image.pulled;
+        let allows_old_copy = self.policy != "Always" || self.reference.digest().is_some();
         let begun = Instant::now();
         let pull = Box::pin(self.images.pull(self.name, self.reference, self.rights.auths.clone()));
         match (pull.await, present.filter(may_stand_in)) {
             (Ok(image), _) => Ok(ensured(self.reference, &image, Some(transfer(begun, &image)))),
             (Err(error @ ImageError::Unreachable { .. }), Some(image)) => Ok(self.despite(&error, &image)),
+            (Err(error @ ImageError::Unreachable { .. }), None) if allows_old_copy => {
+                Box::pin(self.copy_in_outage(&error)).await
+            }
             (Err(error), _) => Err(ImagePullError::new("ErrImagePull", &error)),
         }
+    }
+
+    /// Takes the image from nodes that have pulled it without credentials.
+    async fn copy_in_outage(&self, outage: &ImageError) -> Result<PresentImage, ImagePullError> {
+        let failure = |why: &dyn std::fmt::Display| {
+            let message = format!("{outage}; no copy of another node stands in: {why}");
+            ImagePullError::new("ErrImagePull", &message)
+        };
+        let copies = match &self.images.peers {
+            Some(peers) => peers.copies(self.name, self.reference).await,
+            None => Ok(Vec::new()),
+        };
+
+        let store = &self.images.store;
+        let begun = Instant::now();
+        let mut last_failure = ImagePullError::new("ErrImagePull", outage);
+        for copy in copies.map_err(|error| failure(&error))? {
+            let nodes = Vec::from_iter(copy.peers.iter().map(|peer| peer.name.as_str())).join(", ");
+            let digests = [copy.digest, copy.manifest];
+            let unpacks = !self.images.rootless;
+            match store
+                .copy_from_peers(self.reference, digests, copy.peers, Origin::Public, unpacks)
+                .await
+            {
+                Ok(image) => {
+                    let warning = format!(
+                        "{outage}; using the copy on {nodes}, which may be outdated: {}",
+                        image.digest
+                    );
+                    return Ok(PresentImage {
+                        warning: Some(warning),
+                        ..ensured(self.reference, &image, Some(transfer(begun, &image)))
+                    });
+                }
+                Err(error) => last_failure = failure(&error),
+            }
+        }
+        Err(last_failure)
     }
 
     fn despite(&self, error: &impl std::fmt::Display, image: &Image) -> PresentImage {

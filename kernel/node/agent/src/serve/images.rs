@@ -167,6 +167,8 @@ pub fn list(node: &Node) -> rpc::ListImagesResponse {
         created: image.created.unwrap_or_default(),
         node: node.config.name.clone(),
         platform: image.platform,
+        manifest: image.manifest.to_string(),
+        public: image.public,
     });
     rpc::ListImagesResponse {
         images: images.collect(),

@@ -580,6 +580,13 @@ impl rpc::image_sources_server::ImageSources for Service {
         }))
     }
 
+    async fn find_copies(
+        &self,
+        _: Request<rpc::FindCopiesRequest>,
+    ) -> Result<Response<rpc::FindCopiesResponse>, Status> {
+        Ok(Response::new(rpc::FindCopiesResponse::default()))
+    }
+
     async fn authorize(
         &self,
         _: Request<rpc::AuthorizeImageRequest>,

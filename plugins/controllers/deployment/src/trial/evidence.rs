@@ -20,10 +20,10 @@ const DOUBT: f64 = 10.0;
 /// A trial that is in doubt lasts this many times the patience.
 const PROLONGATION: u64 = 3;
 
-/// New pods without a good answer, while the old ones have given that many, may be on a dead node. Their trial lasts this many times
-/// the patience, in which the servers notice the loss.
+/// New pods without a good answer, while the old ones have given that many, may be on a dead node. Their trial lasts at least this
+/// long, whatever the patience, so that the servers notice the loss.
 const STEADY_TRAFFIC: u64 = 10;
-const UNPROVEN_PROLONGATION: u64 = 9;
+const UNPROVEN_MS: u64 = 90_000;
 
 /// The ways in which new pods may be worse: how many times as often as old pods they fail, and succeed.
 const ALTERNATIVES: [(f64, f64); 4] = [(2.0, 1.0), (5.0, 0.95), (20.0, 0.8), (100.0, 0.1)];
@@ -92,7 +92,7 @@ pub fn judge(
     let is_in_doubt = has_no_counts || evidence >= DOUBT || (has_never_succeeded && drawn.old.succeeded > 0);
     let is_unproven = drawn.new.succeeded == 0 && all.old.succeeded >= STEADY_TRAFFIC;
     let limit = match (is_unproven, is_in_doubt) {
-        (true, _) => UNPROVEN_PROLONGATION * patience_ms,
+        (true, _) => longest.max(UNPROVEN_MS),
         (false, true) => longest,
         (false, false) => patience_ms,
     };

@@ -45,7 +45,12 @@ fn holders<'a>(
     let mut nodes: Vec<&str> = vouching.collect::<Option<_>>()?;
     nodes.sort_by_key(|node| !is_server(node));
     nodes.truncate(MAX_HOLDERS);
-    (nodes.len() > 1 || is_server(nodes.first()?)).then_some(nodes)
+    are_trusted(&nodes, is_server).then_some(nodes)
+}
+
+/// Returns whether the word of these nodes may decide what a name means for others.
+pub(super) fn are_trusted(nodes: &[&str], is_server: &dyn Fn(&str) -> bool) -> bool {
+    nodes.len() > 1 || nodes.iter().any(|node| is_server(node))
 }
 
 /// Records the images of a load on all ready nodes, and removes the outdated records of those that cannot have one.

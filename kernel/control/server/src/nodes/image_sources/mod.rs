@@ -1,26 +1,35 @@
 //! The gRPC service that tells a node from which other nodes it can fetch an image. No byte of an image passes through it.
 //!
 //! Keeps the invariant N29 of `docs/internals/node.md`.
+mod copies;
 pub(super) mod loaded;
 mod tracker;
 
-use crate::node_clients::{address, is_ready};
+use crate::node_clients::{NodeClients, address, is_ready};
+use futures::future::join_all;
 use parking_lot::Mutex;
 use sampan_api::{
-    ApiError, Key, Object, Reason,
+    ApiError, Key, Object, Reason, Selection,
     rpc::{self, image_sources_client::ImageSourcesClient},
     views::{Container, EphemeralContainer, PodSpec},
 };
-use sampan_auth::{authentication::caller, pki::Identity};
+use sampan_auth::{authentication::caller, authorization::runs_agent, pki::Identity};
 use sampan_objects::RpcResult;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_state::Snapshot;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response};
 use tracker::Tracker;
 
 /// Each peer that fails delays the turn to the registry.
 const PEERS_BEFORE_REGISTRY: usize = 2;
+
+/// The nodes that are asked for their copy of an image, and the time that each has.
+const MAX_ASKED: usize = 100;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The nodes that an answer names for one copy.
+const PEERS_OF_COPY: usize = 4;
 
 /// The length of `sha256:` and 64 digits.
 const MAX_DIGEST: usize = 71;
@@ -29,16 +38,18 @@ const MAX_DIGEST: usize = 71;
 pub struct ImageSources {
     replica: ReplicaHandle,
     peers: Arc<Peers>,
+    nodes: Arc<NodeClients>,
     /// For pulls only the leader's is used, so that all nodes of a rollout learn of each other.
     tracker: Mutex<Tracker>,
 }
 
 impl ImageSources {
-    pub fn new(replica: ReplicaHandle, peers: Arc<Peers>) -> Self {
+    pub fn new(replica: ReplicaHandle, peers: Arc<Peers>, nodes: Arc<NodeClients>) -> Self {
         let tracker = Mutex::default();
         ImageSources {
             replica,
             peers,
+            nodes,
             tracker,
         }
     }
@@ -85,6 +96,30 @@ impl ImageSources {
             loaded: Some(loaded),
         })
     }
+
+    /// Returns the images that the ready nodes have under a name. Those of servers are asked first.
+    async fn images_named(&self, name: &str, state: &Snapshot) -> Vec<rpc::Image> {
+        let all = Selection::of("nodes");
+        let mut ready = Vec::from_iter(state.list(&all).filter(|(_, node)| is_ready(node)));
+        ready.sort_by_cached_key(|(key, _)| runs_agent(&key.name, state) != Some(true));
+
+        let asked = ready
+            .iter()
+            .take(MAX_ASKED)
+            .filter_map(|(_, node)| self.nodes.node(node).ok());
+        let answers = asked.map(async |node| {
+            let mut client = node.client.clone();
+            let call = client.list_images(rpc::ListImagesRequest {
+                node: node.name.clone(),
+            });
+            let mut images = node.answer(ANSWER_TIMEOUT, call).await.unwrap_or_default().images;
+            images.retain(|image| copies::is_named(image, name));
+            // A node must not speak under the name of another.
+            images.iter_mut().for_each(|image| image.node.clone_from(&node.name));
+            images
+        });
+        join_all(Vec::from_iter(answers)).await.concat()
+    }
 }
 
 impl rpc::image_sources_server::ImageSources for ImageSources {
@@ -105,6 +140,29 @@ impl rpc::image_sources_server::ImageSources for ImageSources {
             }
         }
         Ok(Response::new(self.find_here(&request).await?))
+    }
+
+    async fn find_copies(&self, request: Request<rpc::FindCopiesRequest>) -> RpcResult<rpc::FindCopiesResponse> {
+        let who = caller(&request)?;
+        let asker = calling_node(&who)?;
+        let rpc::FindCopiesRequest { image, name } = request.get_ref();
+        let state = self.check(asker, image).await?;
+        let images = self.images_named(name, &state).await;
+
+        let offer = |copy: copies::Holding<'_>| {
+            let nodes = Vec::from_iter(copy.nodes.into_iter().map(str::to_owned));
+            rpc::ImageCopy {
+                digest: copy.digest.to_owned(),
+                manifest: copy.manifest.to_owned(),
+                peers: reachable(nodes, &state).take(PEERS_OF_COPY).collect(),
+            }
+        };
+        let mut response = rpc::FindCopiesResponse::default();
+        match copies::choose(name, asker, &images, &|node| runs_agent(node, &state) == Some(true)) {
+            Ok(copies) => response.copies = copies.into_iter().map(offer).collect(),
+            Err(refusal) => response.refusal = refusal.to_string(),
+        }
+        Ok(Response::new(response))
     }
 
     async fn authorize(&self, request: Request<rpc::AuthorizeImageRequest>) -> RpcResult<rpc::AuthorizeImageResponse> {

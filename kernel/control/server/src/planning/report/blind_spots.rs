@@ -19,7 +19,8 @@ pub fn all(
     state: &Snapshot,
 ) -> Vec<(Option<Key>, String)> {
     let mut found: BTreeMap<String, Key> = BTreeMap::new();
-    for key in run.trace.written.iter().chain(run.trace.deleted.keys()) {
+    let touched = run.trace.written.iter().chain(run.trace.deleted.keys());
+    for key in touched.chain(workloads.keys()) {
         found.extend(of_object(key, run, state).map(|text| (text, key.clone())));
     }
     for namespace in workloads.keys().map(|key| &*key.namespace).collect::<BTreeSet<&str>>() {
@@ -47,8 +48,8 @@ pub fn all(
     }
 
     let always = format!(
-        "image pulls, the checks of nodes, probes, crashes and the ends of Jobs; operators and CSI drivers in pods; plugins on nodes; future \
-         metrics; timers beyond {} minutes",
+        "image pulls, the checks of nodes, probes, crashes and Jobs that end by themselves; operators and CSI drivers in pods; plugins on \
+         nodes; future metrics; timers beyond {} minutes",
         HORIZON.as_secs() / 60
     );
     all.push((None, always));

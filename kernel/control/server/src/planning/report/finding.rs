@@ -63,6 +63,7 @@ impl Finding {
         match self.kind {
             "DataUnused" => return None,
             "Deleted" | "DataDeleted" | "DataUnavailable" | "NoQuorum" | "Preempted" | "PluginFails" => {}
+            "JobFails" | "ScratchDeleted" => {}
             _ => self.what.insert_str(0, "so far: "),
         }
         self.substitute = self.substitute.and_then(|other| other.unfinished().map(Box::new));

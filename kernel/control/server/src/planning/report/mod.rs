@@ -2,6 +2,7 @@
 mod blind_spots;
 mod deletions;
 mod finding;
+mod jobs;
 mod pods;
 mod servers;
 mod services;
@@ -28,12 +29,13 @@ impl Findings {
     pub fn of(run: &Simulation<'_>) -> Self {
         let state = run.state();
         let deleted = deletions::all(run, &state);
-        let (mut effects, workloads) = pods::effects(run, &deleted, &state);
+        let (mut effects, mut workloads) = pods::effects(run, &deleted, &state);
+        effects.extend(jobs::effects(run, &state));
         effects.extend(services::effects(&run.trace, &state));
         effects.extend(deletions::effects(run, &deleted, &state));
         effects.extend(volumes::effects(run, &deleted, &state));
         effects.extend(settings::effects(&run.trace, &state));
-        effects.extend(servers::effect(run));
+        effects.extend(servers::effects(run, &mut workloads));
         effects.extend(failures(run, &state));
         if run.incomplete.is_some() {
             effects = effects.into_iter().filter_map(Finding::unfinished).collect();

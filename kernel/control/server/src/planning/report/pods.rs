@@ -1,14 +1,16 @@
 //! The effects on the pods of each workload: how many come and go, and which of them are disrupted.
 mod obstacles;
+mod withdrawn;
 
 use super::finding::{Finding, count_pods, named};
 use crate::planning::{nodes::is_node_ready, simulation::Simulation, workloads};
-use sampan_api::{Key, Object, Selection, pod_model::conditions, rpc, storage::PodClaim};
+use sampan_api::{Key, Object, Selection, pod_model::conditions, rpc, storage::PodClaim, views::PodSpec};
 use sampan_state::{Snapshot, node_of};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
+use withdrawn::Withdrawn;
 
 type Pod = (Key, Arc<Object>);
 
@@ -30,6 +32,7 @@ pub fn effects(
 ) -> (Vec<Finding>, BTreeMap<Key, rpc::WorkloadCounts>) {
     let mut effects = Vec::new();
     let mut all_counts = BTreeMap::new();
+    let withdrawn = Withdrawn::of(run, state);
     for (key, pods) in gather(run, state) {
         let count =
             |pods: &[Pod], which: fn(&Object) -> bool| pods.iter().filter(|(_, pod)| which(pod)).map(|_| 1).sum();
@@ -48,18 +51,17 @@ pub fn effects(
             key: &key,
             pods,
             counts,
+            withdrawn: &withdrawn,
             run,
             state,
         };
         let known = effects.len();
-        effects.extend(
-            workload
-                .turnover()
-                .into_iter()
-                .chain(workload.disruptions())
-                .chain(workload.abandoned_claims(deleted))
-                .chain(workload.obstacles()),
-        );
+        let obstacles = workload.obstacles();
+        effects.extend(workload.turnover());
+        effects.extend(workload.disruptions());
+        effects.extend(workload.lost_scratch());
+        effects.extend(workload.abandoned_claims(deleted, !obstacles.is_empty()));
+        effects.extend(obstacles);
         if effects.len() > known || workload.counts.ready_before != workload.counts.ready_after {
             all_counts.insert(key.clone(), workload.counts);
         }
@@ -125,6 +127,7 @@ struct Workload<'a> {
     key: &'a Key,
     pods: Pods,
     counts: rpc::WorkloadCounts,
+    withdrawn: &'a Withdrawn,
     run: &'a Simulation<'a>,
     state: &'a Snapshot,
 }
@@ -149,9 +152,12 @@ impl Workload<'_> {
             .map(|(_, pod)| pod.metadata.uid.as_str())
             .collect();
         let is_new = |(_, pod): &&Pod| !existing.contains(&*pod.metadata.uid) && workloads::is_running(pod);
-        let created = self.pods.after.iter().filter(is_new).count();
+        let new_pods = Vec::from_iter(self.pods.after.iter().filter(is_new));
+        let created = new_pods.len();
         let removed = names(self.removed());
-        let replaced = created.min(removed.len());
+        // A pod that never runs replaces nothing. The obstacles tell of it.
+        let working = new_pods.iter().filter(|pod| !self.is_stuck(pod)).count();
+        let replaced = working.min(removed.len());
 
         let was_unbound: HashSet<&Key> = self
             .pods
@@ -168,7 +174,7 @@ impl Workload<'_> {
 
         let parts = [
             (replaced, "replaced"),
-            (created - replaced, "created"),
+            (created.saturating_sub(removed.len()), "created"),
             (removed.len() - replaced, "deleted"),
             (placed.filter(|pod| !is_new(pod)).count(), "placed"),
         ];
@@ -235,6 +241,25 @@ impl Workload<'_> {
         effects
     }
 
+    /// Tells of the `emptyDir` volumes of pods that are evicted, preempted or lost. Their data is not meant to last, so that is no harm.
+    fn lost_scratch(&self) -> Option<Finding> {
+        let trace = &self.run.trace;
+        let is_disrupted = |key: &Key| {
+            let is_target = |last: &Arc<Object>| conditions::is_true(&last.field_value("status"), "DisruptionTarget");
+            trace.written.contains(key) || trace.changed.get(key).is_some_and(is_target)
+        };
+        let has_scratch = |pod: &Object| {
+            let spec = pod.field_value("spec");
+            let mut volumes = PodSpec::new(&spec).volumes().iter();
+            volumes.any(|volume| volume.empty_dir().json().is_object())
+        };
+
+        let loses = |(key, pod): &&Pod| workloads::is_running(pod) && is_disrupted(key) && has_scratch(pod);
+        let count = self.removed().filter(loses).count();
+        let what = format!("the emptyDir data of {} is deleted", count_pods(count));
+        (count > 0).then(|| Finding::note(self.key, "ScratchDeleted", what))
+    }
+
     /// Returns whether the user has deleted a pod whose node cannot confirm its end.
     fn is_awaited_in_vain(&self, (key, pod): &Pod) -> bool {
         let is_left = self
@@ -247,7 +272,8 @@ impl Workload<'_> {
     }
 
     /// Returns the claims that stay while the workload goes on without them. That is harm if its pods get new claims in their place.
-    fn abandoned_claims(&self, deleted: &BTreeSet<Key>) -> Vec<Finding> {
+    /// Otherwise a workload that lacks pods still needs their claims.
+    fn abandoned_claims(&self, deleted: &BTreeSet<Key>, lacks_pods: bool) -> Vec<Finding> {
         let claims = |pods: &[Pod]| -> BTreeSet<Key> {
             let running = pods.iter().filter(|(_, pod)| workloads::is_running(pod));
             running
@@ -258,6 +284,10 @@ impl Workload<'_> {
         let before = claims(&self.pods.before);
         let after = claims(&self.pods.after);
         let is_replaced = after.iter().any(|claim| self.run.trace.base.get(claim).is_none());
+        if lacks_pods && !is_replaced {
+            return Vec::new();
+        }
+
         let stays = |claim: &&Key| {
             // A namespace that waits for a pod deletes its claims later.
             !deleted.contains(*claim)

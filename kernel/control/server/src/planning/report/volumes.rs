@@ -25,28 +25,38 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
             let node = before.metadata.labels.get(storage::NODE_LABEL);
             let erased = erasure(&key, [&before, last], claim.as_ref(), deleted, state);
             let erased = erased.map(|what| what.to_owned() + &reprieve(&before, real).unwrap_or_default());
-            let (kind, what, mentions) = if let Some(what) = &erased {
+            if let Some(words) = erased {
                 let root = deletions::root(&key, deleted, real);
                 let root = root.or_else(|| deletions::root(claim.as_ref()?, deleted, real));
                 let root = root.or_else(|| claim.clone().filter(|claim| deleted.contains(claim)));
-                let cause = root.as_ref().map(|root| format!(", with {}", named(root)));
-                ("DataDeleted", format!("{what}{}", cause.unwrap_or_default()), root)
+                effects.push(data_deleted(&key, claim, root, &words));
             } else if let Some(node) = node.filter(|node| is_lost(node) && !storage::is_remote(&before)) {
-                ("DataUnavailable", format!("its data is only on the node {node}"), None)
-            } else {
-                continue;
-            };
-
-            // A user knows the volume by its claim.
-            let of_claim = claim.as_ref().map(|claim| format!("; its claim is {}", claim.path()));
-            let mut finding = Finding::harm(&key, kind, what + &of_claim.unwrap_or_default());
-            let words = erased.as_deref().unwrap_or("its data is on a node that is gone");
-            finding.substitute = claim.map(|claim| Box::new(Finding::harm(&claim, kind, words)));
-            finding.mentions.extend(mentions);
-            effects.push(finding);
+                effects.push(data_unavailable(&key, claim, node));
+            }
         }
     }
     effects
+}
+
+/// `root` is the object whose deletion takes the data along.
+fn data_deleted(volume: &Key, claim: Option<Key>, root: Option<Key>, words: &str) -> Finding {
+    let mut what = words.to_owned();
+    what.extend(root.as_ref().map(|root| format!(", with {}", named(root))));
+    // A user knows the volume by its claim.
+    what.extend(claim.as_ref().map(|claim| format!("; its claim is {}", claim.path())));
+
+    let mut finding = Finding::harm(volume, "DataDeleted", what);
+    finding.substitute = claim.map(|claim| Box::new(Finding::harm(&claim, "DataDeleted", words)));
+    finding.mentions.extend(root);
+    finding
+}
+
+/// The claim stays, so the effect is its own, except for a caller who may get only the volume.
+fn data_unavailable(volume: &Key, claim: Option<Key>, node: &str) -> Finding {
+    let of = |key| Finding::harm(key, "DataUnavailable", format!("its data is only on the node {node}"));
+    let mut finding = of(claim.as_ref().unwrap_or(volume));
+    finding.substitute = Some(Box::new(of(volume)));
+    finding
 }
 
 /// Returns the words for the time in which the deletion of a volume can be undone.

@@ -78,7 +78,8 @@ impl VolumeTopology for VolumeRules {
     }
 }
 
-fn allowed_nodes(pod: &Object, state: &Snapshot) -> Result<Option<Vec<String>>, VolumeError> {
+/// Returns the nodes that the volumes of a pod allow; `None` stands for all.
+pub(crate) fn allowed_nodes(pod: &Object, state: &Snapshot) -> Result<Option<Vec<String>>, VolumeError> {
     VolumeDemand::of(pod, state)?.nodes(state)
 }
 

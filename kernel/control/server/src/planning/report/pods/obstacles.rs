@@ -1,5 +1,5 @@
 //! Says why a workload does not get the pods that it wants.
-use super::{Pod, Workload, names};
+use super::{Pod, Workload, names, withdrawn::Cause};
 use crate::planning::{
     nodes::is_node_ready,
     report::finding::{Finding, count_pods},
@@ -55,6 +55,7 @@ impl Workload<'_> {
                 String::new()
             };
             let finding = match obstacle {
+                Obstacle::Paused => Finding::harm(self.key, "Paused", format!("{stuck}{count} paused")),
                 Obstacle::NoNode => Finding::harm(self.key, "Unschedulable", format!("{stuck}no node for {count}")),
                 Obstacle::NoStart => Finding::harm(self.key, "NotStarting", format!("{stuck}{count} cannot start")),
                 Obstacle::Outside => Finding::note(self.key, "Waiting", format!("{count} waiting")),
@@ -74,6 +75,11 @@ impl Workload<'_> {
         let waits = |pod: &&Pod| workloads::is_running(&pod.1) && self.obstacle(pod).is_some();
         let waiting: i64 = self.pods.after.iter().filter(waits).map(|_| 1).sum();
         (workloads::updated(workload).unwrap_or(0) - waiting).max(0)
+    }
+
+    pub(super) fn is_stuck(&self, pod: &Pod) -> bool {
+        self.obstacle(pod)
+            .is_some_and(|(obstacle, _)| obstacle != Obstacle::Outside)
     }
 
     fn obstacle(&self, (key, pod): &Pod) -> Option<(Obstacle, String)> {
@@ -99,7 +105,10 @@ impl Workload<'_> {
         }
         match conditions::find(&status, "PodScheduled").and_then(|condition| condition[PodCondition::MESSAGE].as_str())
         {
-            Some(message) => Some((Obstacle::NoNode, message.to_owned())),
+            Some(message) => Some(match self.withdrawn.explain(pod, message, self.state) {
+                Cause::Paused(why) => (Obstacle::Paused, why),
+                Cause::NoNode(why) => (Obstacle::NoNode, why),
+            }),
             // The scheduler had not come to it.
             None if self.run.incomplete.is_some() => None,
             None => {
@@ -158,6 +167,8 @@ impl Workload<'_> {
 /// What a pod waits for.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle {
+    /// The return of the node with its volume.
+    Paused,
     NoNode,
     NoStart,
     /// A program that is not simulated.
