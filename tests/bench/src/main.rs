@@ -17,6 +17,7 @@ mod footprint;
 mod growth;
 mod kube_api;
 mod kubemark;
+mod meter;
 mod mistakes;
 mod observe;
 mod overlay;
@@ -34,6 +35,7 @@ mod start;
 mod storage;
 mod store;
 mod swap;
+mod sweep;
 mod testbed;
 mod up;
 mod wasm;
@@ -61,6 +63,9 @@ enum Bench {
     Footprint,
     /// Processor time and memory for ten times the objects of each kind, as a ratio (needs root)
     Growth,
+    /// Time, memory and requests of each command and each page of the dashboard, and their growth with ten times the input,
+    /// compared with kubectl on kube-apiserver (needs root, GNU time, curl and a static busybox)
+    Sweep,
     /// Punctuality of all kinds of probes with 200 pods on a node (needs root and a static busybox)
     Probes,
     /// Speed and memory of the log shipper, compared with rsyslog, and the processor time of a scrape of a node (needs
@@ -139,7 +144,8 @@ enum Bench {
 struct Args {
     #[arg(value_enum)]
     bench: Bench,
-    /// Run only cases whose name contains this text (`store`, `scheduler`, `storage`, `backups`, `wasm-density`, `proxy` and `observe`)
+    /// Run only cases whose name contains this text (`store`, `scheduler`, `storage`, `backups`, `wasm-density`, `proxy`, `observe` and
+    /// `sweep`)
     #[arg(long, default_value = "")]
     case: String,
     /// Number of Jobs that `footprint` creates and deletes, after which it waits for eleven minutes
@@ -161,6 +167,8 @@ struct Args {
     density: wasm_density::DensityOptions,
     #[command(flatten)]
     growth: growth::GrowthOptions,
+    #[command(flatten)]
+    sweep: sweep::SweepOptions,
     #[command(flatten)]
     fleet: kubemark::FleetOptions,
     /// Print one JSON object per line
@@ -193,6 +201,9 @@ async fn run() -> anyhow::Result<()> {
         Bench::Exec => tokio::task::spawn_blocking(exec::run).await??,
         Bench::Footprint => tokio::task::spawn_blocking(move || footprint::run(args.jobs)).await??,
         Bench::Growth => return tokio::task::spawn_blocking(move || growth::run(&args.growth, args.json)).await?,
+        Bench::Sweep => {
+            return tokio::task::spawn_blocking(move || sweep::run(&args.sweep, &args.case, args.json)).await?;
+        }
         Bench::Placement => tokio::task::spawn_blocking(placement::run).await??,
         Bench::Probes => probes::run(args.pods.unwrap_or(probes::PODS)).await?,
         Bench::Observe => {

@@ -101,7 +101,13 @@ async fn fill(session: &Session, pods: usize) -> Result<()> {
     let objects = stream::iter((0..pods / REPLICAS).flat_map(|number| application(number, 1)));
     let applies = objects.map(async |object| session.apply(&object, options).await.map(drop));
     applies.buffer_unordered(50).try_collect::<()>().await?;
-    let bound = rpc::Selection::of("pods").with_fields("spec.nodeName!=".to_owned());
+    report_ready(session, pods, rpc::Selection::of("pods")).await
+}
+
+/// Waits until so many of the selected pods are bound, and reports them as ready, as their agents would.
+pub async fn report_ready(session: &Session, pods: usize, selection: rpc::Selection) -> Result<()> {
+    let writer = session.writer();
+    let bound = selection.with_fields("spec.nodeName!=".to_owned());
     let are_bound = || async { session.list(&bound).await.is_ok_and(|list| list.objects.len() == pods) };
     until("all pods are bound", are_bound).await?;
     let pods = session.list(&bound).await?.objects;

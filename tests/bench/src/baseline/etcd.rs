@@ -110,6 +110,11 @@ pub struct Etcd {
 pub struct Connection(Channel);
 
 impl Etcd {
+    /// Returns the process id of the first member.
+    pub fn id(&self) -> u32 {
+        self.processes[0].id()
+    }
+
     /// Returns the processor time and the memory of the first member.
     pub fn usage(&self) -> Result<(f64, f64)> {
         self.processes[0].usage()

@@ -100,6 +100,20 @@ impl Kubernetes {
         Ok(super::rest_endpoint().connect_with_connector_lazy(dialer))
     }
 
+    /// Starts kube-controller-manager with these controllers, and without a limit on its requests.
+    pub fn controllers(&self, names: &str) -> Result<Process> {
+        let flags =
+            "--kubeconfig=config --leader-elect=false --secure-port=0 --kube-api-qps=100000 --kube-api-burst=100000";
+        let mut command = Command::new("kube-controller-manager");
+        command.args(flags.split(' ')).arg(format!("--controllers={names}"));
+        Process::start(command.current_dir(self.path("")), &self.path("output.log"))
+    }
+
+    /// Returns the process ids of both programs.
+    pub fn ids(&self) -> [u32; 2] {
+        [self.server.id(), self.etcd.id()]
+    }
+
     /// Returns the processor time in seconds and the memory in bytes, of both programs together.
     pub fn usage(&self) -> Result<(f64, f64)> {
         let (server, etcd) = (self.server.usage()?, self.etcd.usage()?);

@@ -72,7 +72,7 @@ pub fn have(program: &str) -> bool {
 }
 
 /// Returns an HTTP/2 client with the windows of Go's, which Kubernetes' clients use.
-fn rest_endpoint() -> tonic::transport::Endpoint {
+pub fn rest_endpoint() -> tonic::transport::Endpoint {
     tonic::transport::Endpoint::from_static("http://localhost")
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(1 << 30)

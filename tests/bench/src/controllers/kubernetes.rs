@@ -1,13 +1,13 @@
 //! Runs kube-controller-manager on the loopback, as the peer of the controllers.
 //!
 //! The controller manager has no limit on its requests here. Its default of 20 a second would be all that is measured.
-use crate::{baseline::kubernetes::Kubernetes, process::Process};
+use crate::baseline::kubernetes::Kubernetes;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::{
     collections::HashSet,
     io::{BufRead, BufReader},
-    process::{Command, Stdio},
+    process::Stdio,
     time::Instant,
 };
 
@@ -28,13 +28,7 @@ impl Kubernetes {
         ));
         let mut watch = watch.stdout(Stdio::piped()).spawn()?;
         let lines = BufReader::new(watch.stdout.take().context("no output")?).lines();
-        let flags =
-            "--kubeconfig=config --leader-elect=false --secure-port=0 --kube-api-qps=100000 --kube-api-burst=100000";
-        let mut manager = Command::new("kube-controller-manager");
-        manager
-            .args(flags.split(' '))
-            .arg(format!("--controllers={controllers}"));
-        let _manager = Process::start(manager.current_dir(self.path("")), &self.path("output.log"))?;
+        let _controllers = self.controllers(controllers)?;
         let mut names = HashSet::new();
         let new = lines.map_while(Result::ok).filter(|name| names.insert(name.clone()));
         let times: Vec<Instant> = new.map(|_| Instant::now()).take(OBJECTS + 1).collect();

@@ -7,6 +7,7 @@ mod cases;
 
 use crate::{
     figure::{Figure, percentile},
+    meter::Meter,
     process::{Process, with_data_plane},
     testbed::Testbed,
 };
@@ -15,7 +16,7 @@ use cases::Case;
 use sampan_api::{Key, plugin, rpc};
 use sampan_session::{Session, WriteOptions};
 use serde_json::json;
-use std::{collections::HashMap, fs, ops::Range, path::PathBuf, time::Duration};
+use std::{ops::Range, time::Duration};
 
 const FACTOR: usize = 10;
 const TARGET_RATIO: f64 = 12.0;
@@ -39,14 +40,6 @@ const RAISED_BYTES: (f64, f64) = (5e6, 50e6);
 /// Makes the allocator return free memory at once. Otherwise the start's buffers count as the node's memory before the first
 /// object, and their later return hides megabytes of growth.
 const EAGER_PURGE: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "0");
-
-/// The node has finished a step when it uses less than this share of a core.
-const IDLE_SHARE: f64 = 0.05;
-
-/// The bounds of the time over which that share is measured, in seconds. A costly step gets more, since the node may delay
-/// its last work.
-const WINDOW_SECONDS: (f64, f64) = (0.05, 0.6);
-const MAX_WINDOWS: usize = 100;
 
 #[derive(Debug, clap::Args)]
 pub struct GrowthOptions {
@@ -225,10 +218,7 @@ async fn prepare(session: &Session) -> Result<()> {
 }
 
 async fn measure(session: &Session, process: &Process, case: &Case, numbers: Range<usize>) -> Result<Cost> {
-    let mut meter = Meter {
-        processes: with_data_plane(process.id()),
-        threads: HashMap::new(),
-    };
+    let mut meter = Meter::of(with_data_plane(process.id()));
     let (mut seconds, mut bytes) = (Vec::new(), 0.0_f64);
     let mut before = meter.read()?;
     for (step, _) in STEPS {
@@ -258,45 +248,4 @@ async fn write(session: &Session, case: &Case, step: Step, number: usize) -> Res
         }
     };
     Ok(())
-}
-
-/// Reads the processor time of a node by thread: the clock ticks of `/proc/PID/stat` are too coarse for a few objects.
-struct Meter {
-    processes: Vec<u32>,
-    /// The last reading of each thread in nanoseconds, also of those that have ended.
-    threads: HashMap<PathBuf, u64>,
-}
-
-impl Meter {
-    /// Returns seconds.
-    fn read(&mut self) -> Result<f64> {
-        let threads = self
-            .processes
-            .iter()
-            .map(|pid| fs::read_dir(format!("/proc/{pid}/task")));
-        for thread in threads.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().flatten() {
-            let text = fs::read_to_string(thread.path().join("schedstat")).unwrap_or_default();
-            if let Some(nanoseconds) = text.split(' ').next().and_then(|first| first.parse().ok()) {
-                self.threads.insert(thread.path(), nanoseconds);
-            }
-        }
-        ensure!(!self.threads.is_empty(), "this kernel has no /proc/PID/schedstat");
-        Ok(self.threads.values().sum::<u64>() as f64 / 1e9)
-    }
-
-    /// Returns the reading once the work that began at the reading `before` is done.
-    async fn when_idle(&mut self, before: f64) -> Result<f64> {
-        let mut last = self.read()?;
-        for _ in 0..MAX_WINDOWS {
-            let window = ((last - before) / 2.0).clamp(WINDOW_SECONDS.0, WINDOW_SECONDS.1);
-            tokio::time::sleep(Duration::from_secs_f64(window)).await;
-            let now = self.read()?;
-            if now - last < window * IDLE_SHARE {
-                return Ok(now);
-            }
-            last = now;
-        }
-        // Work that never ends shows as a high ratio.
-        Ok(last)
-    }
 }
