@@ -12,7 +12,7 @@ use sampan_api::{
 use sampan_manifests::doc::Doc;
 use sampan_output::Table;
 use sampan_patch::difference;
-use sampan_session::Session;
+use sampan_session::{Session, owner_pods};
 use serde_json::{Value, json};
 
 const TEMPLATE_HASH: &str = "pod-template-hash";
@@ -31,7 +31,7 @@ async fn past(doc: &Doc, session: &Session) -> Result<Vec<Doc>> {
         "Deployment" => "replicasets.apps",
         _ => "controllerrevisions.apps",
     };
-    let selection = rpc::Selection::within(resource, doc.namespace());
+    let selection = rpc::Selection::within(resource, doc.namespace()).with_labels(owner_pods::selector_of(doc)?);
     let mut sets = session.list(&selection).await?.objects;
     sets.retain(|set| set.is_owned_by(doc));
 

@@ -117,14 +117,16 @@ pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
     | Verb::Restart { which, .. }
     | Verb::Pause { which, .. }
     | Verb::Resume { which, .. }) = &args.verb;
-    for doc in &workloads(which, session, &mut errors).await? {
+    let docs = workloads(which, session, &mut errors).await?;
+    let read_at = tokio::time::Instant::now();
+    for doc in &docs {
         errors.note(match &args.verb {
             Verb::Status {
                 watch,
                 timeout,
                 revision,
                 ..
-            } => status::follow(doc, *watch, *timeout, *revision, session).await,
+            } => status::follow(doc, read_at, *watch, *timeout, *revision, session).await,
             Verb::History { revision, .. } => history::show(doc, *revision, session).await,
             Verb::Undo {
                 to_revision,

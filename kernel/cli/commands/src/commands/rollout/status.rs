@@ -1,17 +1,21 @@
 //! `rollout status`, with kubectl's messages.
 use anyhow::{Result, anyhow, bail};
 use rollout_model::CONDITION;
-use sampan_api::views::Deployment;
+use sampan_api::{rpc, views::Deployment};
 use sampan_health::trial;
 use sampan_manifests::doc::Doc;
 use sampan_output::{progress, terminal};
-use sampan_session::{Session, WatchEvent};
+use sampan_printers::Moment;
+use sampan_session::{Session, WatchEvent, owner_pods};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// A pod without a readiness probe is ready at its start, also if its program exits a moment later.
 const SETTLING_TIME: Duration = Duration::from_secs(1);
+
+/// Seconds after which a ready pod has settled. It is far more than that time, since the node's clock may differ.
+const SETTLED_AFTER: i64 = 60;
 
 /// Returns the status message, and whether the rollout is complete.
 ///
@@ -86,20 +90,43 @@ async fn verdict_of(doc: &Doc, session: &Session) -> Result<(String, bool)> {
 }
 
 /// Returns how long a complete rollout must stay so. A trial has done that for all but the first template of a Deployment.
-fn settling_time(doc: &Doc) -> Duration {
+async fn settling_time(doc: &Doc, session: &Session) -> Duration {
     let is_first = doc.kind.kind != "Deployment" || super::history::revision(&doc.value) <= 1;
-    if is_first { SETTLING_TIME } else { Duration::ZERO }
+    if !is_first {
+        return Duration::ZERO;
+    }
+
+    let labels = owner_pods::selector_of(doc).unwrap_or_default();
+    let pods = rpc::Selection::within("pods", doc.namespace()).with_labels(labels);
+    // The watch is not read meanwhile, so it must keep a part of the time.
+    match tokio::time::timeout(SETTLING_TIME / 2, session.list(&pods)).await {
+        Ok(Ok(pods)) if pods.objects.iter().all(|pod| has_settled(pod, Moment::now())) => Duration::ZERO,
+        _ => SETTLING_TIME,
+    }
 }
 
-/// Prints the status of a rollout, until it is complete.
-pub async fn follow(doc: &Doc, watch: bool, timeout: Duration, revision: i64, session: &Session) -> Result<()> {
+fn has_settled(pod: &Doc, now: Moment) -> bool {
+    let ready = pod.object().condition("Ready");
+    let age = ready.last_transition_time().and_then(|time| now.seconds_since(time));
+    ready.status() == "True" && age >= Some(SETTLED_AFTER)
+}
+
+/// Prints the status of a rollout, until it is complete. `read_at` is a time at which the workload had been read.
+pub async fn follow(
+    doc: &Doc,
+    read_at: Instant,
+    watch: bool,
+    timeout: Duration,
+    revision: i64,
+    session: &Session,
+) -> Result<()> {
     if !watch {
         check_revision(doc, revision)?;
         println!("{}", verdict_of(doc, session).await?.0);
         return Ok(());
     }
 
-    let following = follow_to_end(doc, revision, session);
+    let following = follow_to_end(doc, read_at, revision, session);
     let done = sampan_health::wait(&[doc.key()], timeout, session, following).await;
     done.map_err(|late| {
         late.error(format_args!(
@@ -109,7 +136,7 @@ pub async fn follow(doc: &Doc, watch: bool, timeout: Duration, revision: i64, se
     })?
 }
 
-async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()> {
+async fn follow_to_end(doc: &Doc, read_at: Instant, revision: i64, session: &Session) -> Result<()> {
     let mut watcher = session.watch_object(&doc.key(), 0);
     let mut last = String::new();
     let mut complete_at: Option<Instant> = None;
@@ -130,7 +157,16 @@ async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()
                     spinner.suspend(|| println!("{message}"));
                     terminal::flush();
                 }
-                complete_at = done.then(|| complete_at.unwrap_or_else(|| Instant::now() + settling_time(&seen)));
+                // Workloads that have not changed since they were read settle together.
+                let since = if seen.revision() == doc.revision() {
+                    read_at
+                } else {
+                    Instant::now()
+                };
+                complete_at = match complete_at {
+                    None if done => Some(since + settling_time(&seen, session).await),
+                    known => known.filter(|_| done),
+                };
                 last = message;
             }
             WatchEvent::Deleted(_) => bail!("{} was deleted", doc.full_name()),
@@ -162,6 +198,19 @@ fn check_revision(doc: &Doc, wanted: i64) -> Result<()> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn only_a_pod_that_has_long_been_ready_has_settled() {
+        let settled = |status: &str, time: Value| {
+            let ready = json!({"type": "Ready", "status": status, "lastTransitionTime": time});
+            let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "status": {"conditions": [ready]}});
+            has_settled(&Doc::new(pod).unwrap(), Moment::parse("2026-01-01T01:00:00Z").unwrap())
+        };
+        assert!(settled("True", json!("2026-01-01T00:00:00Z")));
+        assert!(!settled("True", json!("2026-01-01T00:59:50Z")));
+        assert!(!settled("False", json!("2026-01-01T00:00:00Z")));
+        assert!(!settled("True", Value::Null));
+    }
 
     #[test]
     fn the_words_of_each_stage() {
