@@ -19,7 +19,7 @@ use sampan_session::{
 };
 use sampan_system::process;
 use serde_json::{Value, json};
-use std::{io::Write, path::Path};
+use std::{collections::HashMap, io::Write, path::Path};
 
 const EXAMPLES: &str = "Examples:
   sampan edit deploy/web
@@ -115,9 +115,11 @@ async fn replace(docs: &[Doc], text: &str, validate: Validate, session: &Session
             _ => edited.push(document.value),
         }
     }
+
+    let originals: HashMap<_, _> = docs.iter().map(|doc| (doc.key(), doc)).collect();
     for value in edited {
         let doc = Doc::new(value)?;
-        let Some(original) = docs.iter().find(|original| original.key() == doc.key()) else {
+        let Some(&original) = originals.get(&doc.key()) else {
             bail!(
                 "{} is not one of the edited objects: names and namespaces cannot be changed",
                 doc.full_name()

@@ -1,7 +1,7 @@
 //! `set env`.
 use super::{
     Selected, changed_containers, containers, matches, merge, split,
-    variables::{Changes, shown},
+    variables::{Changes, by_name, shown},
 };
 use crate::{commands::write_args::WriteArgs, targets};
 use anyhow::{Context, Result, bail};
@@ -169,10 +169,11 @@ async fn change(
     write_flags: &WriteArgs,
     session: &Session,
 ) -> Result<()> {
+    let set = by_name(&changes.set);
     let mut changed = Vec::new();
     for (field, container) in selected(doc, pattern)? {
         let env = container.env();
-        let differs = |old: &EnvVar<'_>| changes.sets(old.name()).is_some_and(|new| new != old.json());
+        let differs = |old: &EnvVar<'_>| set.get(old.name()).is_some_and(|new| *new != old.json());
         if let Some(old) = env.iter().find(differs).filter(|_| !overwrite) {
             bail!(
                 "'{}' already has a value ({}), and --overwrite is false",

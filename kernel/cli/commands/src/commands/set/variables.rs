@@ -2,6 +2,7 @@
 use anyhow::{Result, bail};
 use sampan_api::views::EnvVar;
 use serde_json::{Map, Value, json};
+use std::collections::{HashMap, HashSet};
 
 /// Changes of the environment.
 #[derive(Debug, Default)]
@@ -27,7 +28,8 @@ impl Changes {
                 _ => bail!("cannot read \"{word}\": expected KEY=VALUE to set or KEY- to remove"),
             }
         }
-        if let Some(name) = changes.remove.iter().find(|name| changes.sets(name).is_some()) {
+        let set = by_name(&changes.set);
+        if let Some(name) = changes.remove.iter().find(|name| set.contains_key(name.as_str())) {
             bail!("cannot both set and remove {name}");
         }
         Ok(changes)
@@ -42,28 +44,23 @@ impl Changes {
         self.set.retain(|variable| !has_name(variable, &self.remove));
     }
 
-    /// Returns the new item for a variable. The last one counts.
-    pub fn sets(&self, name: &str) -> Option<&Value> {
-        self.set.iter().rfind(|variable| name_of(variable) == name)
-    }
-
     /// Returns the variables of a container with the changes.
     pub fn applied(&self, env: &[Value]) -> Vec<Value> {
-        let kept = env.iter().filter(|old| !has_name(old, &self.remove));
-        let mut new: Vec<Value> = kept.map(|old| self.sets(name_of(old)).unwrap_or(old).clone()).collect();
-        for variable in &self.set {
-            if !new.iter().any(|known| name_of(known) == name_of(variable)) {
-                new.extend(self.sets(name_of(variable)).cloned());
-            }
-        }
-        new
+        let set = by_name(&self.set);
+        let kept = Vec::from_iter(env.iter().filter(|old| !has_name(old, &self.remove)));
+        let mut names: HashSet<&str> = kept.iter().map(|old| name_of(old)).collect();
+        let added = self.set.iter().filter(|new| names.insert(name_of(new)));
+        let all = kept.into_iter().chain(added);
+        all.map(|variable| set.get(name_of(variable)).copied().unwrap_or(variable).clone())
+            .collect()
     }
 
     /// Returns the strategic merge patch of a container's variables. It is empty if nothing changes.
     pub fn patch(&self, env: &[Value]) -> Vec<Value> {
+        let before = by_name(env.iter().rev());
         let mut patch = Vec::new();
         for new in self.applied(env) {
-            match env.iter().find(|old| name_of(old) == name_of(&new)) {
+            match before.get(name_of(&new)).copied() {
                 None => patch.push(new),
                 Some(old) if *old == new => {}
                 Some(old) => patch.push(difference(old, &new)),
@@ -73,6 +70,14 @@ impl Changes {
         patch.extend(gone.map(|old| json!({"name": name_of(old), "$patch": "delete"})));
         patch
     }
+}
+
+/// Returns variables by their names. Of several with one name, the last counts.
+pub fn by_name<'a>(variables: impl IntoIterator<Item = &'a Value>) -> HashMap<&'a str, &'a Value> {
+    variables
+        .into_iter()
+        .map(|variable| (name_of(variable), variable))
+        .collect()
 }
 
 fn name_of(variable: &Value) -> &str {
@@ -156,6 +161,12 @@ mod tests {
             json!({"name": "C", "valueFrom": {"secretKeyRef": {"name": "t", "key": "k", "optional": null}}})
         );
         assert_eq!(shown(&env[2]), "# C from secret s, key k");
+    }
+
+    #[test]
+    fn a_variable_that_is_set_twice_has_its_first_place_and_its_last_value() {
+        let applied = changes("A=1 B=2 A=3").unwrap().applied(&[]);
+        assert_eq!(Vec::from_iter(applied.iter().map(shown)), ["A=3", "B=2"]);
     }
 
     #[test]

@@ -106,8 +106,9 @@ pub async fn measure(node: &str, details: bool, session: &Session) -> Result<Vec
 }
 
 fn loads(first: &rpc::UsageResponse, second: &rpc::UsageResponse) -> Vec<NodeLoad> {
+    let first: HashMap<_, _> = first.nodes.iter().map(|node| (node.node.as_str(), node)).collect();
     let load = |node: &rpc::NodeUsage| {
-        let before = first.nodes.iter().find(|before| before.node == node.node);
+        let before = first.get(node.node.as_str()).copied();
         let elapsed = before.map_or(0, |before| node.at_ms.saturating_sub(before.at_ms));
         let earlier = before.into_iter().flat_map(|node| &node.pods);
         let earlier: HashMap<_, _> = earlier.map(|pod| (pod.uid.as_str(), pod)).collect();

@@ -18,7 +18,10 @@ use sampan_output::{
 };
 use sampan_session::{ContextSelection, Session, failure};
 use serde_json::Value;
-use std::{cmp::Reverse, collections::HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  sampan top nodes\n  sampan top pods -A --sort-by=cpu")]
@@ -121,10 +124,8 @@ async fn nodes(shown: &SelectionArgs, session: &Session) -> Result<()> {
         }
         measured => measured?,
     };
-    let load_of = |node: &Doc| {
-        let found = loads.iter().find(|load| load.name == node.name());
-        found.map(|found| found.load).unwrap_or_default()
-    };
+    let measured = by_name(&loads);
+    let load_of = |node: &Doc| measured.get(node.name()).map(|found| found.load).unwrap_or_default();
     let keys = sort_keys(nodes.iter().map(load_of), shown.sort_by);
     merged::table(&mut node_table(&nodes, &loads, shown), !shown.no_headers, keys);
     Ok(())
@@ -223,9 +224,14 @@ fn sort_keys(loads: impl Iterator<Item = Load>, by: Option<SortBy>) -> Vec<SortK
     orders.into_iter().map(key).collect()
 }
 
+fn by_name(loads: &[NodeLoad]) -> HashMap<&str, &NodeLoad> {
+    loads.iter().map(|load| (load.name.as_str(), load)).collect()
+}
+
 fn node_table(nodes: &[Doc], loads: &[NodeLoad], shown: &SelectionArgs) -> Table {
+    let loads = by_name(loads);
     let measured = |node: &Doc| {
-        let found = loads.iter().find(|load| load.name == node.name());
+        let found = loads.get(node.name());
         found.map(|found| (found.load, found.details)).unwrap_or_default()
     };
     let mut rows: Vec<_> = nodes.iter().map(|node| (measured(node), node)).collect();
