@@ -148,7 +148,7 @@ fn overlap(pod: &Key, budgets: &str) -> ApiError {
     let why = format!("the budgets {budgets} select the same pod: delete all but one, or narrow their selectors");
     ApiError {
         reason: Reason::Internal,
-        message: format!("{pod} has more than one PodDisruptionBudget, which eviction does not support; {why}"),
+        message: format!("{pod} has more than one PodDisruptionBudget, which eviction does not support"),
         causes: vec![Cause::new(BUDGET_CAUSE, why)],
     }
 }

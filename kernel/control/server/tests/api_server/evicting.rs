@@ -222,7 +222,7 @@ async fn a_pod_whose_eviction_disrupts_nothing_is_evicted() {
     budget(&mut client, "second", json!({"selector": {}}), 1).await;
     let error = evict(&client, "ready").await.unwrap_err();
     assert!(error.message.contains("more than one PodDisruptionBudget"), "{error}");
-    assert!(error.message.contains("the budgets second, web "), "{error}");
+    assert!(error.to_string().contains("the budgets second, web "), "{error}");
     client.delete(BUDGETS, "second").await.unwrap();
     evict(&client, "ready").await.unwrap();
     assert_eq!(evict(&client, "nobody").await.unwrap_err().reason, Reason::NotFound);
