@@ -1,12 +1,10 @@
 //! `describe`: shows objects in detail, with their events.
+mod related;
+
 use crate::targets::{self, Scope, TargetArgs};
 use anyhow::Result;
 use clap::Args;
-use sampan_api::{
-    Key, rpc,
-    views::{Event, HTTPIngressPath, Ingress},
-};
-use sampan_kinds::namespace::LEASE_NAMESPACE;
+use related::Reader;
 use sampan_manifests::doc::Doc;
 use sampan_output::{describe::Related, terminal};
 use sampan_printers::Moment;
@@ -14,7 +12,6 @@ use sampan_session::{
     Session,
     failure::{self, ErrorTracker},
 };
-use std::collections::BTreeSet;
 
 const EXAMPLES: &str = "Examples:
   sampan describe deploy/web
@@ -65,131 +62,19 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
         terminal::note_no_resources(is_in_namespace.then_some(session.namespace.as_str()));
     }
 
+    let mut reader = Reader::new(session, docs.len());
     for (index, doc) in docs.iter().enumerate() {
         if index > 0 {
             println!("\n");
         }
-        let related = related(doc, args.show_events, session).await?;
+        let related = reader.related(doc, args.show_events).await?;
         let shown = doc.clone().with_policy_annotation();
         print!("{}", sampan_output::describe::describe(&shown, &related, Moment::now()));
     }
     errors.finish()
 }
 
-/// Reads related objects, and notes the resources that the user may not read. A description does without them.
-struct Reader<'a> {
-    session: &'a Session,
-    forbidden: Vec<&'static str>,
-}
-
-impl Reader<'_> {
-    async fn list(&mut self, resource: &'static str, selection: rpc::Selection) -> Result<Vec<Doc>> {
-        let selection = rpc::Selection {
-            resource: resource.to_owned(),
-            ..selection
-        };
-        match self.session.list(&selection).await {
-            Err(error) if failure::is_forbidden(&error) => {
-                self.forbidden.push(resource);
-                Ok(Vec::new())
-            }
-            listed => Ok(listed?.objects),
-        }
-    }
-
-    async fn get(&mut self, resource: &'static str, namespace: &str, name: &str) -> Result<Option<Doc>> {
-        match self.session.find(&Key::new(resource, namespace, name)).await {
-            Err(error) if failure::is_forbidden(&error) => {
-                self.forbidden.push(resource);
-                Ok(None)
-            }
-            found => found,
-        }
-    }
-}
-
-/// Returns the names of the Services behind an Ingress.
-fn backends(ingress: &Doc) -> BTreeSet<&str> {
-    let spec = Ingress::new(&ingress.value).spec();
-    let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
-    let backends = paths.map(HTTPIngressPath::backend).chain([spec.default_backend()]);
-
-    let mut names = BTreeSet::from_iter(backends.map(|backend| backend.service().name()));
-    names.remove("");
-    names
-}
-
-/// Gets the related objects of an object.
+/// Gets the related objects of a single object.
 pub async fn related(doc: &Doc, events: bool, session: &Session) -> Result<Related> {
-    let mut reader = Reader {
-        session,
-        forbidden: Vec::new(),
-    };
-    let mut related = related_by_kind(doc, &mut reader).await?;
-
-    if events {
-        let about = super::events::selection(doc.kind, doc.namespace(), doc.name());
-        let mut found = reader.list("events", about).await?;
-        // Excludes events of earlier objects with the same name. Programs on a node give its name as its UID.
-        found.retain(|event| ["", doc.uid(), doc.name()].contains(&Event::new(&event.value).involved_object().uid()));
-        related.events = (!reader.forbidden.contains(&"events")).then_some(found);
-    }
-
-    reader.forbidden.dedup();
-    related.forbidden = reader.forbidden;
-    Ok(related)
-}
-
-/// Gets the objects that the description of a kind shows, apart from events.
-async fn related_by_kind(doc: &Doc, reader: &mut Reader<'_>) -> Result<Related> {
-    const SLICES: &str = "endpointslices.discovery.k8s.io";
-    let all = || rpc::Selection::within("", doc.namespace());
-    let owned = |other: &Doc| other.is_owned_by(doc);
-
-    let mut related = Related::default();
-    match doc.built_in_kind() {
-        "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
-            related.pods = reader.list("pods", all()).await?;
-            related.pods.retain(owned);
-        }
-        "Deployment" => {
-            related.sets = reader.list("replicasets.apps", all()).await?;
-            related.sets.retain(owned);
-        }
-        "Service" => {
-            let own = all().with_labels(format!("kubernetes.io/service-name={}", doc.name()));
-            related.slices = reader.list(SLICES, own).await?;
-        }
-        "Ingress" => {
-            for name in backends(doc) {
-                related
-                    .services
-                    .extend(reader.get("services", doc.namespace(), name).await?);
-            }
-            related.slices = reader.list(SLICES, all()).await?;
-        }
-        "PersistentVolumeClaim" => {
-            related.pods = reader
-                .list("pods", all().with_fields("spec.hasClaims=true".to_owned()))
-                .await?;
-        }
-        "Node" => {
-            let on_node = || all().with_fields(format!("spec.nodeName={}", doc.name()));
-            related.pods = reader.list("pods", on_node()).await?;
-            related.resource_slices = reader.list("resourceslices.resource.k8s.io", on_node()).await?;
-            related.lease = reader
-                .get("leases.coordination.k8s.io", LEASE_NAMESPACE, doc.name())
-                .await?;
-        }
-        "ServiceAccount" => related.secrets = reader.list("secrets", all()).await?,
-        "Namespace" => {
-            for resource in ["resourcequotas", "limitranges"] {
-                related
-                    .limits
-                    .extend(reader.list(resource, rpc::Selection::within("", doc.name())).await?);
-            }
-        }
-        _ => {}
-    }
-    Ok(related)
+    Reader::new(session, 1).related(doc, events).await
 }

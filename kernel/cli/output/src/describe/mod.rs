@@ -44,7 +44,7 @@ pub struct Related {
     pub limits: Vec<Doc>,
     /// The ResourceSlices of a node.
     pub resource_slices: Vec<Doc>,
-    /// The Secrets of a ServiceAccount's namespace.
+    /// The Secrets that a ServiceAccount names, and its tokens.
     pub secrets: Vec<Doc>,
     /// The Lease of a node.
     pub lease: Option<Doc>,
