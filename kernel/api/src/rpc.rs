@@ -249,6 +249,15 @@ impl From<tonic::Status> for ApiError {
             return ApiError::from(&failure);
         }
 
+        // tonic refuses a message above its limit before the service sees it.
+        if status.code() == Code::OutOfRange
+            && let Some((_, sizes)) = status.message().split_once("message length too large: ")
+        {
+            let limit = crate::MAX_OBJECT_BYTES;
+            let message = format!("the message is too large ({sizes}); an object may have at most {limit} bytes");
+            return ApiError::new(Reason::TooLarge, message);
+        }
+
         let reason = match status.code() {
             Code::NotFound => Reason::NotFound,
             Code::AlreadyExists => Reason::AlreadyExists,

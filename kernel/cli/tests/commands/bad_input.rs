@@ -244,3 +244,29 @@ fn a_thousand_mistakes_get_a_list_of_the_first_hundred() {
     assert!(done.err.contains("only the first 100 mistakes"), "{done:?}");
     assert_eq!(done.err.matches("imagePullPolicy").count(), 100, "{done:?}");
 }
+
+#[test]
+fn huge_values_and_keys_get_their_errors() {
+    let stage = TestServer::new();
+    let manifest = |data: String| format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata:\n{data}\n");
+
+    let done = stage.feed("create -f -", &manifest(format!("  a: {}", "x".repeat(4 << 20))));
+    assert!(done.err.contains("(RequestEntityTooLarge): STDIN:1:1: "), "{done:?}");
+
+    // A copy of the key for each item would take 3.6 GB.
+    let long = manifest(format!("  ? {}\n  : [{}]", "k".repeat(60_000), "1,".repeat(60_000)));
+    let mut limited = std::process::Command::new("sh");
+    limited.args(["-c", r#"ulimit -v 2500000; exec "$0" apply --dry-run=server -f "$1""#]);
+    limited
+        .arg(harness::paths::binary())
+        .arg(stage.file("long.yaml", &long));
+    let done = limited
+        .env("SAMPAN_CONFIG", stage.dir.path().join("config"))
+        .output()
+        .unwrap();
+    let error = String::from_utf8_lossy(&done.stderr).replace("kkkkkkkkkk", "");
+    assert!(
+        done.status.code() == Some(1) && error.contains("long.yaml:6:5"),
+        "{error}"
+    );
+}

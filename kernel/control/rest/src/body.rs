@@ -137,7 +137,7 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
             } => {
                 format!("line {}: key {key:?} already set in map", location.line())
             }
-            other if sampan_yaml::is_over_budget(other) => sampan_yaml::OVER_BUDGET.to_owned(),
+            other if let Some(limit) = sampan_yaml::exceeded_limit(other) => limit,
             other => other.to_string(),
         };
         Failure::bad_request(format!("error decoding YAML: {why}"))

@@ -10,6 +10,8 @@ use std::fmt;
 /// Maximum nesting of collections.
 const MAX_DEPTH: usize = 100;
 
+const MAX_DOCUMENTS: usize = 10_000;
+
 /// Values, and bytes of scalars, that each byte of a text may expand to. A manifest without aliases has about one value in ten
 /// bytes, and no such text has more than two in a byte.
 const NODES_PER_BYTE: usize = 4;
@@ -17,10 +19,6 @@ const SCALAR_BYTES_PER_BYTE: usize = 64;
 
 /// A short text has the budget of one with this length.
 const MIN_BYTES: usize = 1024;
-
-/// The explanation of an error for which [`is_over_budget`] holds.
-pub const OVER_BUDGET: &str =
-    "the text expands to too many or too long values: repeat fewer of them by aliases, or split it";
 
 /// Returns the parser's options for a text. Its aliases may expand it in proportion to its length, and at most to `max_bytes` of
 /// scalars and `max_nodes` values.
@@ -36,7 +34,7 @@ pub fn options(text: &str, max_bytes: usize, max_nodes: usize) -> Options {
             // Each anchor keeps a copy of its value, also within another anchor.
             max_recorded_anchor_events: max_nodes.min(2 * nodes),
             max_recorded_anchor_bytes: 2 * bytes,
-            max_documents: 10_000,
+            max_documents: MAX_DOCUMENTS,
             max_total_scalar_bytes: bytes,
             simple_key_max_lookahead: 65_536,
         },
@@ -47,20 +45,25 @@ pub fn options(text: &str, max_bytes: usize, max_nodes: usize) -> Options {
     }
 }
 
-/// Returns whether a text has expanded beyond the budget of its [`options`].
-pub fn is_over_budget(error: &Error) -> bool {
-    match error.without_snippet() {
-        Error::AliasError { error, .. } => is_over_budget(error),
-        Error::Budget { breach, .. } => matches!(
-            breach,
-            BudgetBreach::Nodes { .. }
-                | BudgetBreach::Events { .. }
-                | BudgetBreach::ScalarBytes { .. }
-                | BudgetBreach::RecordedAnchorEvents { .. }
-                | BudgetBreach::RecordedAnchorBytes { .. }
-        ),
-        _ => false,
-    }
+/// Explains an error if the text exceeds a limit of its [`options`]. The parser's own words for that are debug output.
+pub fn exceeded_limit(error: &Error) -> Option<String> {
+    let breach = match error.without_snippet() {
+        Error::AliasError { error, .. } => return exceeded_limit(error),
+        Error::Budget { breach, .. } => breach,
+        _ => return None,
+    };
+    Some(match breach {
+        BudgetBreach::Documents { .. } => format!("a file may have at most {MAX_DOCUMENTS} documents: split it"),
+        BudgetBreach::Depth { .. } => format!("lists and maps may be nested at most {MAX_DEPTH} deep"),
+        BudgetBreach::SequenceUnbalanced => "a list or a map is not closed".to_owned(),
+        BudgetBreach::Aliases { .. }
+        | BudgetBreach::Anchors { .. }
+        | BudgetBreach::AliasAnchorRatio { .. }
+        | BudgetBreach::MergeKeys { .. } => {
+            "the text has too many anchors, aliases or merge keys: write some values out, or split it".to_owned()
+        }
+        _ => "the text expands to too many or too long values: repeat fewer of them by aliases, or split it".to_owned(),
+    })
 }
 
 /// Formats a JSON tree in kubectl's style.
@@ -220,13 +223,13 @@ mod tests {
         // Both texts are within the absolute limits, so only the budget for their length refuses them.
         for text in [nested_aliases("{k: {}}", 4), nested_aliases(&"x".repeat(1000), 3)] {
             let error = parse::<Json>(&text).err().unwrap();
-            assert!(is_over_budget(&error), "{error}");
+            assert!(exceeded_limit(&error).unwrap().contains("expands"), "{error}");
             let longer = format!("{text}other: {}\n", "x".repeat(20_000));
             assert!(parse::<Json>(&longer).is_ok());
         }
         assert!(parse::<Json>(&nested_aliases("{k: {}}", 3)).is_ok());
         assert!(parse::<Json>(&format!("[{}]", "{a},".repeat(20_000))).is_ok());
-        assert!(!is_over_budget(&parse::<Json>("a: [").err().unwrap()));
+        assert_eq!(exceeded_limit(&parse::<Json>("a: [").err().unwrap()), None);
     }
 
     #[test]

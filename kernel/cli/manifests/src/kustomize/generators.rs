@@ -123,7 +123,7 @@ fn gather(generator: &Generator, directory: &Directory) -> Result<Data> {
         .chain(Some(&generator.env).filter(|env| !env.is_empty()));
     for name in envs {
         let bytes = read(name, directory)?;
-        let text = crate::manifest::decode(&bytes).map_err(|error| Error::Invalid(format!("{name}:{error}")))?;
+        let text = crate::manifest::decode_lines(&bytes).map_err(|error| Error::Invalid(format!("{name}:{error}")))?;
         let lines = text.lines().map(str::trim_start);
         for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (key, value) = line.split_once('=').unwrap_or((line, ""));

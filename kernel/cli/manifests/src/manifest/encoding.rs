@@ -21,6 +21,24 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Malformed> {
     })
 }
 
+/// As [`decode`], for a file with a value in each line.
+///
+/// # Errors
+/// Also the place of a line that ends with a carriage return alone, which would make the next lines a part of its value.
+pub fn decode_lines(bytes: &[u8]) -> Result<Cow<'_, str>, Malformed> {
+    let text = decode(bytes)?;
+    for (line, number) in text.lines().zip(1..) {
+        if let Some((before, _)) = line.trim_end_matches('\r').split_once('\r') {
+            return Err(Malformed {
+                line: number,
+                column: 1 + before.chars().count() as u64,
+                message: "a line ends with CR alone: save the file with the line ends LF or CRLF".to_owned(),
+            });
+        }
+    }
+    Ok(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ mod texts;
 mod yaml;
 
 pub use document::{Document, Malformed, SourcePositions};
-pub use encoding::decode;
+pub use encoding::{decode, decode_lines};
 pub use error::ManifestError;
 pub use texts::needs_quotes;
 pub use yaml::{MAX_BYTES, parse};
@@ -24,6 +24,9 @@ use std::{
 };
 
 type Result<T> = std::result::Result<T, ManifestError>;
+
+/// The only field that each file of Docker Compose has.
+const COMPOSE_SERVICES: &str = "services";
 
 /// Files with manifests.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -269,6 +272,12 @@ fn unfold(file: &str, document: Document, manifests: &mut Vec<Manifest>) -> Resu
         let message = format!("expected an object with apiVersion, kind and metadata, found {found}");
         return Err(manifest.invalid("", message));
     };
+
+    if !object.contains_key(AnyObject::KIND) && object.get(COMPOSE_SERVICES).is_some_and(Value::is_object) {
+        let message = "this is a Compose file, and not a manifest: convert it with `kompose convert -f FILE`, from \
+                       https://kompose.io, and apply the files that it writes";
+        return Err(manifest.invalid("", message.to_owned()));
+    }
 
     for field in [AnyObject::API_VERSION, AnyObject::KIND] {
         match object.get(field) {

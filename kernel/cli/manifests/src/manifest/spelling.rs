@@ -64,7 +64,7 @@ fn is_tab(kind: &ErrorKind) -> bool {
 
 fn words(error: &Error, kind: Option<&ErrorKind>) -> String {
     let message = match (error, kind) {
-        _ if sampan_yaml::is_over_budget(error) => sampan_yaml::OVER_BUDGET.to_owned(),
+        _ if let Some(limit) = sampan_yaml::exceeded_limit(error) => limit,
         (Error::DuplicateMappingKey { key: Some(key), .. }, _) => {
             format!("\"{key}\" is set twice: remove one of the two")
         }

@@ -92,6 +92,19 @@ fn malformed_text_says_where() {
 }
 
 #[test]
+fn a_compose_file_and_exceeded_limits_are_named() {
+    let error = wrong("services:\n  web: {image: nginx}\n");
+    assert!(error.starts_with("f.yaml:1:1: this is a Compose file"), "{error}");
+    let error = wrong(&"---\na: 1\n".repeat(10_001));
+    assert!(
+        error.ends_with("a file may have at most 10000 documents: split it"),
+        "{error}"
+    );
+    let error = wrong(&format!("{}a", "- ".repeat(101)));
+    assert!(error.ends_with("nested at most 100 deep"), "{error}");
+}
+
+#[test]
 fn tabs_and_pasted_spaces_are_named() {
     let tab = "a tab stands in the indentation: use spaces";
     assert_eq!(wrong("metadata:\n\tname: a\n"), format!("f.yaml:2:1: {tab}"));

@@ -1,6 +1,6 @@
 //! Parses YAML and JSON into trees with source positions. Size, depth and expanded aliases are limited.
 use super::{
-    document::{Document, Malformed, SourcePositions},
+    document::{Document, Malformed, Marks, PathHash, SourcePositions},
     spelling,
 };
 use serde::{
@@ -9,7 +9,7 @@ use serde::{
 };
 use serde_json::{Map, Number, Value};
 use serde_saphyr::{Location, Spanned};
-use std::{collections::BTreeMap, fmt};
+use std::fmt;
 
 /// Maximum size of a text. Bytes.
 pub const MAX_BYTES: usize = 16 << 20;
@@ -77,9 +77,7 @@ fn parse_json(text: &str) -> Option<Vec<Document>> {
         counted = start + skipped;
         documents.push(Document {
             value,
-            positions: SourcePositions {
-                at: BTreeMap::from([(String::new(), (line, 1))]),
-            },
+            positions: SourcePositions::new(Marks::from([(PathHash::default(), (line, 1))])),
         });
     }
     Some(documents)
@@ -111,12 +109,13 @@ enum YamlNode {
 }
 
 fn document(tree: Spanned<YamlNode>) -> Document {
-    let mut positions = SourcePositions::default();
-    let value = into_value(tree, String::new(), &mut positions);
+    let mut marks = Marks::new();
+    let value = into_value(tree, PathHash::default(), &mut marks);
+    let positions = SourcePositions::new(marks);
     Document { value, positions }
 }
 
-fn into_value(tree: Spanned<YamlNode>, path: String, positions: &mut SourcePositions) -> Value {
+fn into_value(tree: Spanned<YamlNode>, path: PathHash, marks: &mut Marks) -> Value {
     let mark = if tree.referenced == Location::UNKNOWN {
         tree.defined
     } else {
@@ -129,25 +128,21 @@ fn into_value(tree: Spanned<YamlNode>, path: String, positions: &mut SourcePosit
             let items = items.into_iter().enumerate();
             Value::Array(
                 items
-                    .map(|(index, item)| into_value(item, format!("{path}[{index}]"), positions))
+                    .map(|(index, item)| into_value(item, path.item(index), marks))
                     .collect(),
             )
         }
         YamlNode::Map(entries) => {
             let mut map = Map::with_capacity(entries.len());
             for (name, entry) in entries {
-                let inner = if path.is_empty() {
-                    name.clone()
-                } else {
-                    format!("{path}.{name}")
-                };
-                map.insert(name, into_value(entry, inner, positions));
+                let inner = path.field(&name);
+                map.insert(name, into_value(entry, inner, marks));
             }
             Value::Object(map)
         }
     };
 
-    positions.at.insert(path, (mark.line().max(1), mark.column().max(1)));
+    marks.insert(path, (mark.line().max(1), mark.column().max(1)));
     value
 }
 

@@ -18,7 +18,7 @@ pub fn variables(path: &Path) -> Result<Vec<(String, Vec<u8>)>> {
 
 fn parse(text: &[u8], inherited: impl Fn(&str) -> Vec<u8>) -> Result<Vec<(String, Vec<u8>)>> {
     let mut found = Vec::new();
-    for (line, number) in manifest::decode(text)?.split('\n').zip(1..) {
+    for (line, number) in manifest::decode_lines(text)?.split('\n').zip(1..) {
         let line = line.strip_suffix('\r').unwrap_or(line).trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -90,6 +90,11 @@ mod tests {
             assert!(error.starts_with("line 2 does not begin with a valid name"), "{error}");
             assert!(!error.contains("s3cret"), "{error}");
         }
+        let error = read("A=1\rB=s3cret\r").unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "1:4: a line ends with CR alone: save the file with the line ends LF or CRLF"
+        );
         let error = parse(b"A=\xff", |_| Vec::new()).unwrap_err().to_string();
         assert_eq!(error, "1:3: not UTF-8: save the file as UTF-8");
     }
