@@ -17,6 +17,8 @@ pub mod help;
 mod import;
 mod kube_api;
 mod object_names;
+#[cfg_attr(not(unix), expect(dead_code, reason = "only Unix builds images"))]
+mod pattern;
 mod several_contexts;
 pub mod snapshot_args;
 mod time_limit;

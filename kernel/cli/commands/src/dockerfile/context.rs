@@ -1,5 +1,6 @@
 //! The build context: the files of a folder without those that `.dockerignore` leaves out.
-use super::{pattern::Pattern, read_text};
+use super::read_text;
+use crate::pattern::Pattern;
 use sampan_images::{FileContent, FileEntry, FileKind, Files, LocalFile, TEMPORARY_PREFIX};
 use sampan_manifests::build_error::{At, Result, refuse, unreadable};
 use std::{

@@ -4,7 +4,6 @@ mod context;
 mod images;
 mod instruction;
 mod lines;
-mod pattern;
 mod rootfs;
 mod stage;
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! The root filesystem of a stage. Links are resolved within it, never on this machine.
-use super::pattern::{self, Pattern};
+use crate::pattern::{self, Pattern};
 use sampan_images::{FileEntry, FileKind, Files, files_below};
 use sampan_manifests::build_error::{Result, refuse};
 use std::{

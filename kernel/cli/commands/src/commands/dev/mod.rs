@@ -2,6 +2,7 @@
 //!
 //! `project` builds, `saves` waits for changed files, and `workload` or `plugin` puts the result on the cluster. Without a
 //! context, the command runs itself once more under `cluster run`, which deletes its cluster however the command ends.
+mod gitignore;
 mod plugin;
 mod pods;
 mod project;
@@ -162,7 +163,15 @@ async fn deploy_each_save(project: &Project, deployer: &dyn Deployer, session: &
     let mut saves = Saves::new()?;
     let mut has_version = false;
     loop {
-        let deployed = async { deployer.deploy(&project.build().await?).await }.await;
+        let built = project.build().await;
+        if let Some(file) = saves.after_build()? {
+            terminal::warn(&format!(
+                "{file} keeps changing during builds, and starts no more of them. If the build writes it, add it to \
+                 .gitignore. If you have saved it, save it again"
+            ));
+        }
+
+        let deployed = async { deployer.deploy(&built?).await }.await;
         let is_away = deployed.as_ref().is_err_and(failure::is_unreachable);
         if let Err(error) = &deployed {
             failure::print_error(error);

@@ -1,4 +1,4 @@
-//! Patterns of paths, as `COPY` and `.dockerignore` have them.
+//! Patterns of paths, as `COPY` and `.dockerignore` have them. Those of `.gitignore` are translated into these.
 //!
 //! As in Docker, they become regular expressions. Rust's libraries for globs read `{a,b}`, `[!a]` and `[\]]` differently.
 use regex::Regex;
