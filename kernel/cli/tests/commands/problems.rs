@@ -50,6 +50,8 @@ status: {conditions: [{type: Ready, status: 'False', reason: Jammed, lastTransit
 fn status_and_the_dashboard_name_all_that_is_broken() {
     let server = TestServer::new();
     server.until("status", |text| text.contains("Problems:  none"));
+    server.until("status --check", |text| text.contains("Problems:  none"));
+    assert!(server.refused("status -n absent --check").contains("not healthy"));
     assert!(server.ok("status -n absent").contains("Namespace absent: NotFound"));
     let dashboard = Running::start(&server, "dashboard");
     let mut reports = post(&dashboard.line(), &json!({"call": "problems"}));

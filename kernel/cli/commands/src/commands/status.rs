@@ -2,7 +2,7 @@
 mod direct_routes;
 
 use crate::commands::version::print;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use direct_routes::DirectRoutes;
 use sampan_api::{
@@ -29,7 +29,9 @@ const MAX_CLOCK_SKEW_MS: i64 = 10_000;
 const MAX_FINDINGS: usize = 50;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  sampan status -o json\n  sampan status --all-contexts")]
+#[command(
+    after_help = "Examples:\n  sampan status -o json\n  sampan status --check -n shop\n  sampan status --all-contexts"
+)]
 pub struct StatusArgs {
     /// Output format: yaml, json, jsonpath=…
     #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
@@ -37,6 +39,9 @@ pub struct StatusArgs {
     /// Do not look for problems, which reads all pods and workloads, or those of -n
     #[arg(long)]
     servers_only: bool,
+    /// Exit with 1 unless the cluster is healthy
+    #[arg(long, conflicts_with = "servers_only")]
+    check: bool,
     #[command(flatten)]
     pub contexts: ContextSelection,
 }
@@ -56,6 +61,13 @@ struct Overview {
 
 pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
     let overview = Overview::read(args, session).await?;
+    let is_healthy = overview.health.as_ref().is_some_and(Report::is_healthy);
+    show(overview, args, session)?;
+    ensure!(is_healthy || !args.check, "the cluster is not healthy");
+    Ok(())
+}
+
+fn show(overview: Overview, args: &StatusArgs, session: &Session) -> Result<()> {
     let value = overview.to_json(session);
     if !merged::is_active() {
         return print(args.output.as_ref(), &value, || overview.to_text(session));

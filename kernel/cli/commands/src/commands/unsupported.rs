@@ -1,4 +1,4 @@
-//! Commands and flags of kubectl that `sampan` lacks, with what to use instead.
+//! Commands and flags of kubectl and Docker that `sampan` lacks, with what to use instead.
 mod flags;
 
 use crate::binary::{NEEDS_LINUX, NODE_COMMANDS};
@@ -22,6 +22,10 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("apply set-last-applied", LAST_APPLIED),
     ("apply view-last-applied", LAST_APPLIED),
     ("auth reconcile", ROLES),
+    (
+        "backup",
+        "`sampan volume backup` backs up volumes, and `sampan snapshot save FILE` the cluster's objects",
+    ),
     ("cluster-info dump", "`sampan snapshot save FILE` saves all objects"),
     ("config delete-cluster", CONTEXTS),
     ("config delete-user", CONTEXTS),
@@ -41,6 +45,11 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     (
         "defaults",
         "every cluster has the same behaviour now, and CHANGELOG.md names the settings that replace the older ones",
+    ),
+    (
+        "image prune",
+        "`sampan image rm NAME` removes an image that no pod uses. Nodes remove unused pulled images when their disk fills, \
+         or after the time of `sampan up --image-maximum-gc-age`",
     ),
     (
         "krew",
@@ -96,9 +105,32 @@ pub fn instead(args: &[String], error: &clap::Error, root: &Command) -> Option<S
             Ok(_) => "`sampan create -f FILE` creates objects of every kind",
             Err(error) => return Some(error.message),
         },
+        None if path.len() == 1 => &nested_command(&unknown, root)?,
         None => return None,
     };
     Some(format!("there is no `sampan {name}`: {instead}"))
+}
+
+/// Suggests the commands one level down that have this name, or nearly. clap looks only at the level of the word, and keeps its
+/// turn if a command there is as near.
+fn nested_command(word: &str, root: &Command) -> Option<String> {
+    let typos = |command: &Command| strsim::osa_distance(word, command.get_name());
+    let allowed = usize::from(word.len() > 4);
+    let mut found = Vec::new();
+    for group in visible(root) {
+        let near = visible(group).filter(|command| typos(command) <= allowed);
+        found.extend(near.map(|command| (typos(command), group.get_name(), command.get_name())));
+    }
+
+    let fewest = found.iter().map(|(typos, ..)| *typos).min()?;
+    found.retain(|(typos, ..)| *typos == fewest);
+    let lines = Vec::from_iter(found.iter().map(|(_, group, name)| format!("`sampan {group} {name}`")));
+    let is_nearest = visible(root).all(|command| typos(command) > fewest);
+    is_nearest.then(|| format!("did you mean {}?", lines.join(" or ")))
+}
+
+fn visible(parent: &Command) -> impl Iterator<Item = &Command> {
+    parent.get_subcommands().filter(|command| !command.is_hide_set())
 }
 
 #[cfg(test)]
@@ -192,6 +224,19 @@ mod tests {
         assert!(text.starts_with("HTTPRoute is not supported: "), "{text}");
         let text = advice_for("create deploymnt web --image=web:1").unwrap();
         assert!(text.contains("did you mean \"deployment\""), "{text}");
+    }
+
+    #[test]
+    fn a_command_without_its_group_is_suggested() {
+        for (line, meant) in [
+            ("kubeconfg", "`sampan config kubeconfig`"),
+            ("-n team use-context a", "`sampan config use-context`"),
+            ("pull web:1", "`sampan image pull`"),
+            ("restore", "`sampan volume restore`"),
+        ] {
+            let text = advice_for(line).unwrap_or_default();
+            assert!(text.contains("did you mean") && text.contains(meant), "{line}: {text}");
+        }
     }
 
     #[test]
