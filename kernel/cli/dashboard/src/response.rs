@@ -93,3 +93,27 @@ pub fn streamed<F: Future<Output = ()> + 'static>(produce: impl FnOnce(Chunks) -
     let chunks = stream::poll_fn(move |context| receiver.poll_recv(context));
     of_chunks("application/octet-stream", chunks.boxed())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{sync::oneshot, task::LocalSet};
+
+    /// A drain that waits for its next attempt sends nothing, and must end all the same.
+    #[tokio::test]
+    async fn a_silent_source_ends_with_its_response() {
+        let (held, released) = oneshot::channel::<()>();
+        let source = |chunks: Chunks| async move {
+            let _held = held;
+            chunks.line(json!("blocked")).await;
+            std::future::pending().await
+        };
+        let browser = async {
+            let mut body = streamed(source).into_body();
+            assert!(body.next().await.is_some());
+            drop(body);
+            assert!(released.await.is_err());
+        };
+        LocalSet::new().run_until(browser).await;
+    }
+}

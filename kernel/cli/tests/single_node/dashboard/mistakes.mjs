@@ -157,14 +157,13 @@ async function aRefusedDrainChangesNothingAndCancelStopsOne() {
   await press("Drain");
   await tells(/default\/cart-\S+ blocked: Cannot evict.*default\/alone evicted/);
   await screenshots("draining");
+  // The server ends a drain when its stream is closed.
+  const closed = page.waitForEvent("requestfailed", (request) => request.postDataJSON()?.call === "drain");
   await press("Cancel");
+  await closed;
   await announces(/The drain of n1 is stopped.*Evicted: .*default\/alone.*Not evicted: default\/cart-.*stays cordoned/s);
   await screenshots("drain-stopped");
   assert(await isCordoned());
-
-  // Nothing tells of a drain that does not go on, so this outlasts the delay of its next attempt.
-  await post("delete", { resource: "poddisruptionbudgets.policy", namespace: "default", name: "cart" });
-  await page.waitForTimeout(6000);
   assert.match((await post("object", CART)).yaml, /readyReplicas: 1/);
 }
 
