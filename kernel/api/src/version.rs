@@ -28,6 +28,42 @@ pub fn commit() -> &'static str {
     COMMIT.get().copied().unwrap_or_default()
 }
 
+/// Returns the text by which `sampan upgrade` finds the version and the feature level in a binary that it cannot run:
+/// `sampan build 0.6.0+15662b83 at level 0014;`, and zeros.
+pub const fn stamp(commit: &str) -> [u8; 96] {
+    let level = crate::FEATURE_LEVEL;
+    let mut digits = *b"0000";
+    let mut place = 0;
+    while place < digits.len() {
+        digits[3 - place] += (level / 10_u32.pow(place as u32) % 10) as u8;
+        place += 1;
+    }
+    let (plus, short): (&[u8], &[u8]) = match commit.as_bytes().split_at_checked(8) {
+        Some((short, _)) => (b"+", short),
+        None => (b"", b""),
+    };
+    let parts: [&[u8]; 7] = [
+        b"sampan build ",
+        NUMBER.as_bytes(),
+        plus,
+        short,
+        b" at level ",
+        &digits,
+        b";",
+    ];
+
+    let mut text = [0; 96];
+    let mut length = 0;
+    let mut part = 0;
+    while part < parts.len() {
+        let (_, free) = text.split_at_mut(length);
+        free.split_at_mut(parts[part].len()).0.copy_from_slice(parts[part]);
+        length += parts[part].len();
+        part += 1;
+    }
+    text
+}
+
 /// Returns the number with the commit, as in `0.4.0+15662b83`.
 pub fn full() -> String {
     with_commit('+')

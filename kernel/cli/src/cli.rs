@@ -53,6 +53,9 @@ pub enum Command {
     /// Fail if `up` would refuse these flags with those of the last start; started by the package before a restart
     #[command(name = "__check-flags", hide = true)]
     CheckFlags(up::UpArgs),
+    /// Run one step of `maintain` or `upgrade`; started by systemd
+    #[command(name = "__maintain", hide = true)]
+    Maintain(sampan_daemon::maintenance::MaintainArgs),
     /// Compile one Wasm module or component; started by servers and nodes
     #[command(name = "__compile", hide = true)]
     Compile(sampan_daemon::compile::CompileArgs),
@@ -105,6 +108,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Uninstall(args) => done(install::uninstall(args, global).await),
         Command::Cluster(args) => sampan_daemon::cluster::run(args, global).await,
         Command::Demo(args) => crate::demo::run(args).await,
+        Command::Maintain(args) => done(sampan_daemon::maintenance::run(args)),
         Command::Doctor(args) => doctor::run(&args),
         Command::Wasm(args) => Ok(wasm::run(&args)),
         Command::Compile(args) => Ok(sampan_daemon::compile::run(&args)),

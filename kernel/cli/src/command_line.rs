@@ -61,7 +61,9 @@ pub unsafe fn main() -> ExitCode {
         Command::Wasm(args) => wasm::run(&args),
         Command::Compile(args) => compile::run(&args),
         // These commands must outlive the reader of their output.
-        Command::Up(_) | Command::Join(_) | Command::Demo(_) => client::report(cli::run(command, &cli.global), 1),
+        Command::Up(_) | Command::Join(_) | Command::Demo(_) | Command::Maintain(_) => {
+            client::report(cli::run(command, &cli.global), 1)
+        }
         _ => client::with_stdout(1, || cli::run(command, &cli.global)),
     }
 }

@@ -34,6 +34,7 @@ prints() {
 }
 
 package() {
+    [[ $1 != amd64 || -z ${SAMPAN_PACKAGE:-} ]] || { realpath -e "$SAMPAN_PACKAGE"; return; }
     compgen -G "$project/target/dist/sampan_*_$1.deb" || fail "target/dist has no package for $1: run .ci/release"
 }
 

@@ -1,6 +1,6 @@
 //! Grants of controllers and admission plugins, such as `read:pods` and `write:configmaps`. `*` and `*.GROUP` do not include
 //! Secrets, nor writing roles and bindings or the configuration of admission: these must be named.
-use crate::{definition, is_name, kinds, rbac};
+use crate::{definition, is_name, kinds, pod_model::well_known::MAINTENANCES, rbac};
 use std::{collections::BTreeSet, fmt};
 
 const SECRETS: &str = "secrets";
@@ -81,7 +81,9 @@ fn needs_consent(grant: &str) -> bool {
 fn must_be_named(verb: AccessVerb, resource: &str) -> bool {
     // A webhook sees every Secret that is written, and can change every binding.
     let grants_rights = rbac::is_resource(resource) || resource.ends_with(".admissionregistration.k8s.io");
-    resource == SECRETS || (verb == AccessVerb::Write && grants_rights)
+    // The status of a Maintenance says when its command runs as root.
+    let is_delicate = grants_rights || resource == MAINTENANCES;
+    resource == SECRETS || (verb == AccessVerb::Write && is_delicate)
 }
 
 /// Returns the grants of a controller that does not say what it needs: everything but Secrets.
@@ -248,6 +250,12 @@ mod tests {
     fn writing_webhooks_must_be_named() {
         let webhooks = "mutatingwebhookconfigurations.admissionregistration.k8s.io";
         assert!(!Access::of(&all_grants()).allows(Write, webhooks) && needs_consent(&format!("write:{webhooks}")));
+    }
+
+    #[test]
+    fn no_wildcard_lets_a_plugin_steer_a_maintenance() {
+        let wide = Access::of(&texts(&["write:*", "write:*.sampan.dev"]));
+        assert!(!wide.allows(Write, MAINTENANCES) && needs_consent(&format!("write:{MAINTENANCES}")));
     }
 
     #[test]

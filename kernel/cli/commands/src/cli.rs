@@ -250,6 +250,11 @@ pub fn log(verbose: u8, server: bool) {
         .try_init();
 }
 
+async fn status(args: &commands::status::StatusArgs, global: &Global) -> Result<()> {
+    let command = async |session: &Session| commands::status::run(args, session).await;
+    global.run_and_update_servers(command).await
+}
+
 async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Result<ExitCode> {
     let done = |result: Result<()>| result.map(|()| ExitCode::SUCCESS);
     match command {
@@ -310,10 +315,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Image(args) => done(commands::image::run(args, global, binary).await),
 
         // The cluster
-        Command::Status(args) => {
-            let command = async |session: &Session| commands::status::run(&args, session).await;
-            done(global.run_and_update_servers(command).await)
-        }
+        Command::Status(args) => done(status(&args, global).await),
         Command::ClusterInfo(args) => done(commands::cluster_info::run(args, &global.session()?).await),
         Command::Member(args) => done(member(args, global).await),
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),

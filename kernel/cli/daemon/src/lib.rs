@@ -5,8 +5,10 @@ pub mod compile;
 pub mod doctor;
 pub mod in_container;
 pub mod install;
+pub mod maintenance;
 mod pod_limits;
 pub mod renewal;
+mod systemd;
 pub mod up;
 
 pub use sampan_server::backup;

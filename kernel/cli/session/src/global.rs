@@ -89,7 +89,7 @@ impl Global {
 
     /// Writes the addresses of all servers into the context, so that later commands can fail over. Errors are only
     /// logged.
-    async fn update_servers(&self, session: &Session) {
+    pub async fn update_servers(&self, session: &Session) {
         let learned = async {
             let members = session.status().await?.members;
             let servers: Vec<String> = members.into_iter().map(|member| member.address).collect();

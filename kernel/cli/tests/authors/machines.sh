@@ -4,6 +4,7 @@
 # A machine has its own network, processes, host name, home, /etc, /var, /run and /mnt, so `sampan install` works there as typed.
 # Commands that begin with `on NAME` change the machine, for later calls too. It boots at its first use, and the last digit of its
 # name gives its address: s2 is 10.0.0.2. All machines share the working directory, and the shell's variables and functions.
+# `systemctl reboot` ends all processes of a machine, and boots it with a new network, /run and boot id.
 set -eu
 tour=$PWD
 
@@ -36,25 +37,46 @@ init() {
     echo 'nameserver 10.0.0.254' >/etc/resolv.conf
     cat ../../work/outside.crt >/etc/ssl/certs/ca-certificates.crt
     echo no-progress-meter >home/.curlrc
+    # No command and no upgrade can replace a program of the host.
+    for programs in /usr "${SAMPAN%/*}"; do mount --bind -o ro "$programs" "$programs"; done
+    echo "$1" >/run/machine
+    cat <&0 &
+    echo $! >/run/power
+    if [ -e etc.tar ]; then
+        tar -xf etc.tar -C /etc
+        cat /proc/sys/kernel/random/uuid >/run/boot_id
+        mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
+        until ip route | grep -q default; do sleep 0.05; done
+        PATH=$1/../../bin:$PATH HOME=$1/home systemctl default &
+    fi
     touch booted
-    cat
+    wait "$(cat /run/power)"
+}
+
+# Runs a machine, and again after each reboot.
+power() {
+    local dir=$tour/machines/$1
+    while :; do
+        # The machine also ends if the test is killed.
+        unshare --net --mount --uts --pid --kill-child --mount-proc bash -ec "$(declare -f init); init $dir; exit" \
+            < <(tail --pid=$PPID -f /dev/null) &
+        echo $! >"$dir/pid"
+        until [ "$(readlink /proc/$!/ns/net)" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.01; done
+        ip link add "$1" type veth peer eth0 address "02:00:00:00:00:0${1: -1}" netns $!
+        ip link set "$1" master lan up
+        nsenter -t $! --net sh -ec "ip link set lo up; ip link set eth0 up
+            ip address add 10.0.0.${1: -1}/24 dev eth0; ip route add default via 10.0.0.254"
+        touch "$dir/connected"
+        wait $! || true
+        rm "$dir"/{reboots,booted,connected} || return
+        ip link delete "$1" || true
+    done
 }
 
 boot() {
-    local dir=$tour/machines/$1
-    mkdir "$dir"
-    # The machine also ends if the test is killed.
-    tail --pid=$PPID -f /dev/null 2>/dev/null |
-        unshare --net --mount --uts --pid --kill-child --mount-proc bash -ec "$(declare -f init); init $dir; exit" &>"$dir/log" &
-    echo $! >"$dir/pid"
-    until [ -e "$dir/booted" ]; do
-        kill -0 $! || { cat "$dir/log"; exit 1; }
-        sleep 0.05
-    done
-    ip link add "$1" type veth peer eth0 netns $!
-    ip link set "$1" master lan up
-    nsenter -t $! --net sh -ec "ip link set lo up; ip link set eth0 up
-        ip address add 10.0.0.${1: -1}/24 dev eth0; ip route add default via 10.0.0.254"
+    mkdir "$tour/machines/$1"
+    power "$1" &>"$tour/machines/$1/log" </dev/null &
+    echo $! >"$tour/machines/$1/power"
 }
 
 # The functions below exist on the machines.
@@ -103,6 +125,10 @@ serve_bucket() {
 [[ ! $1 =~ ^on\ ([a-z]+[0-9]) ]] || echo "${BASH_REMATCH[1]}" >current
 machine=$tour/machines/$(cat current)
 [ -d "$machine" ] || boot "${machine##*/}"
+until [ -e "$machine/booted" ] && [ -e "$machine/connected" ]; do
+    kill -0 "$(cat "$machine/power")" || { cat "$machine/log"; exit 1; }
+    sleep 0.05
+done
 
 # The output goes to a file, because a program in the background would keep a pipe open. $PRINTED has that of the previous call.
 printed=$(mktemp -p "$tour")

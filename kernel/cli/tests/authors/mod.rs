@@ -5,6 +5,7 @@ mod dev;
 mod first_hour;
 mod languages;
 mod pages;
+mod patching;
 mod policies;
 mod projects;
 mod tours;

@@ -127,7 +127,7 @@ fn page(name: &str) -> Vec<Block> {
     blocks(&fs::read_to_string(root().join(format!("docs/{name}.md"))).unwrap())
 }
 
-fn follow(tour: &str) {
+pub fn follow(tour: &str) {
     isolate();
     let machines = Machines(tempfile::tempdir().unwrap());
     for step in tour.split("\n\n") {
@@ -143,7 +143,7 @@ fn follow(tour: &str) {
                 machines.follow(name).unwrap_or_else(|why| panic!("{name}: {why}"));
                 println!("{name}: {:.0?}", began.elapsed());
             }
-            _ => drop(machines.run(&step).unwrap_or_else(|why| panic!("{why}"))),
+            _ => print!("{}", machines.run(&step).unwrap_or_else(|why| panic!("{why}"))),
         }
     }
 }

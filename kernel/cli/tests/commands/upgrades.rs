@@ -65,7 +65,7 @@ async fn the_plan_of_an_upgrade_changes_nothing_and_exits_by_its_harm() {
         let write = sampan_api::Write::new(sampan_state::features::key(), status);
         server.replica().commit_one(write.into()).await.unwrap();
     };
-    assert!(run(dir.path(), "upgrade").err.contains("docs/operations/upgrade.md"));
+    assert!(run(dir.path(), "upgrade").err.contains("must specify the package"));
 
     keep("0.5").await;
     let done = run(dir.path(), "upgrade --plan");

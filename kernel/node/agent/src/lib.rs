@@ -35,6 +35,7 @@ use sampan_pod_lifecycle::{host, pod};
 pub use agent::{Agent, RemovalError, Simulation, StartError, StoppedNode, last_pod_range, remove_node};
 pub use config::{AgentConfig, Registration, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
+pub use host::boot_id;
 pub use pod::{
     resource_config,
     sysctls::{NotNamespaced, SysctlPattern},

@@ -145,3 +145,9 @@ pub const NO_MOMENT: &str = "NoConsistentCopy";
 
 /// The resource of the cluster's EvictionConfiguration, whose one object is named `default`.
 pub const EVICTION_CONFIGURATIONS: &str = "evictionconfigurations.sampan.dev";
+
+/// The resource of the cluster's Maintenance, whose one object is named `default`.
+pub const MAINTENANCES: &str = "maintenances.sampan.dev";
+
+/// The resource of a document that only controllers read: the name of the `leader`, and the servers that are `behind` it or away.
+pub const SERVER_PROGRESS: &str = "ServerProgress";

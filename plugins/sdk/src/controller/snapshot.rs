@@ -179,6 +179,8 @@ const RESOURCES: &[(&str, &str)] = &[
     ("EvictionConfiguration", "evictionconfigurations.sampan.dev"),
     ("HorizontalPodAutoscaler", "horizontalpodautoscalers.autoscaling"),
     ("Plugin", "plugins.sampan.dev"),
+    ("Maintenance", "maintenances.sampan.dev"),
+    ("Member", "members.sampan.dev"),
     ("PersistentVolume", "persistentvolumes"),
     ("PersistentVolumeClaim", "persistentvolumeclaims"),
     ("StorageClass", "storageclasses.storage.k8s.io"),

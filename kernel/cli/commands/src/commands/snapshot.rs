@@ -2,6 +2,8 @@
 mod files;
 mod save;
 
+pub use save::save_with_keys;
+
 use super::version;
 use crate::{
     Binary,

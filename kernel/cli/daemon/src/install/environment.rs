@@ -1,6 +1,6 @@
 //! Passes the proxy variables of `sampan install` on to the service. They have a file of their own, since they may contain
 //! passwords, and all users can read a unit.
-use super::systemd;
+use crate::systemd;
 use anyhow::{Context, Result};
 use sampan_tls::Proxies;
 use std::{fs, io};

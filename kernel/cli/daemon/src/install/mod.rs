@@ -2,11 +2,11 @@
 //! unit that runs `up` with it, starts the service, and waits until the node is ready. `uninstall` reverses that.
 mod environment;
 mod readiness;
-mod systemd;
 mod uninstall;
 
 pub use uninstall::{UninstallArgs, uninstall};
 
+use crate::systemd::{self, UNIT, Unit, systemctl};
 use crate::up::{
     self, JoinFlags, Settings, StoredFlags, UpArgs,
     config_file::{self, ConfigFile},
@@ -24,7 +24,6 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use systemd::{UNIT, Unit, systemctl};
 
 const EXAMPLES: &str = "Examples:
   sudo sampan install                         # a cluster that only this machine reaches

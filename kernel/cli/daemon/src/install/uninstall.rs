@@ -1,8 +1,6 @@
 //! `uninstall`: removes the service, and everything of its pods, from this machine. Each step can be repeated.
-use super::{
-    require_root,
-    systemd::{self, UNIT, Unit, systemctl},
-};
+use super::require_root;
+use crate::systemd::{self, UNIT, Unit, systemctl};
 use crate::up::{self, Settings, config_file::ConfigFile};
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -75,6 +73,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     } else {
         let former = former_data_dir(&unit, &settings.data, purges_unnamed)?;
         stop_service(&unit).await?;
+        crate::maintenance::remove_unit().await?;
         if let Some(data) = former {
             let mut installed = settings.clone();
             installed.data = data;

@@ -2,6 +2,7 @@
 mod launch;
 
 use super::{Settings, addresses, ingress_addresses::IngressPlaces, quorum, readiness, servers};
+use crate::maintenance::{self, Service};
 use anyhow::Result;
 use sampan_agent::Agent;
 use sampan_api::Reason;
@@ -221,6 +222,14 @@ impl Cluster {
             let stored = std::fs::read_to_string(&path).unwrap_or_else(|_| "[]".to_owned());
             let json = || serde_json::json!(*credentials.revocations().borrow()).to_string();
             keep_stored(path, stored, credentials.revocations(), json).await;
+        }
+        std::future::pending().await
+    }
+
+    /// Lets the node take part in each Maintenance, if it is the installed service. It never returns.
+    pub(super) async fn follow_maintenance(&self, service: Option<&Service>) {
+        if let Some((service, agent)) = service.zip(self.agent.as_ref()) {
+            maintenance::follow(service, agent, &self.node, self.has_server()).await;
         }
         std::future::pending().await
     }

@@ -96,6 +96,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     settings.compiler = compile::in_child_process();
     let data = settings.data.clone();
     let config_file = settings.config_file.clone();
+    let service = settings.service();
     let authentication = settings.authentication.clone();
     let snapshots = snapshots::describe(&settings);
 
@@ -136,6 +137,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             () = clock::follow(&cluster, &data, &config) => {}
             () = authentication.follow(cluster.authenticator()) => {}
             () = cluster.keep_revocations(&data) => {}
+            () = Box::pin(cluster.follow_maintenance(service.as_ref())) => {}
             () = memory::keep_releasing() => {}
         }
     }

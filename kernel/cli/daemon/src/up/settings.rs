@@ -4,6 +4,7 @@ use super::{
     plugin_images::PluginImages, saved_flags::SavedFlags,
 };
 use crate::compile;
+use crate::maintenance::Service;
 use anyhow::{Context, Result};
 use sampan_agent::{
     AgentConfig, PodSettings, Registration, RegistrySettings, ShutdownPeriods, pressure::PressureConfig,
@@ -282,6 +283,7 @@ impl Settings {
         config.stores_secrets = self.stores_secrets;
 
         config.registration = self.registration.clone();
+        config.installation = self.service().map(|service| service.format());
         config.registries = self.registries.clone();
         config.shutdown_grace = self.shutdown_grace.clone();
         config.pressure = self.pressure.clone();
@@ -289,6 +291,11 @@ impl Settings {
         config.metrics = self.metrics;
         config.tracer = self.tracer("kubelet");
         Ok(config)
+    }
+
+    /// Returns the installed service, if this process is that.
+    pub(super) fn service(&self) -> Option<Service> {
+        Service::of_this_process(self.config_file.as_deref(), &self.data).filter(|_| !self.rootless)
     }
 
     /// Saves the flags for the next start. Without them a server could come back at another address.

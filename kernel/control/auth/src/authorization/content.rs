@@ -1,7 +1,9 @@
 //! The rights that depend on what a write changes.
 use super::{escalation, node_restriction, workers};
 use crate::pki::Identity;
-use sampan_api::{ApiError, Key, Object, Operation, Write, storage, views::PersistentVolumeClaim};
+use sampan_api::{
+    ApiError, Key, Object, Operation, Write, pod_model::well_known::MAINTENANCES, storage, views::PersistentVolumeClaim,
+};
 use sampan_state::{Snapshot, merge_patch};
 use serde_json::{Value, json};
 
@@ -39,14 +41,15 @@ pub fn check_planned(who: &Identity, write: &mut Write, state: &Snapshot) -> Res
         merge_patch(&mut merged, patch);
         Object::from_value(&merged)
     };
+    let has_shared_status = [storage::CLAIMS, MAINTENANCES].contains(&&*key.resource);
     let next = match &write.operation {
         // An agent tries this at each start, and then updates its Node.
         Operation::Create(_) if is_restricted && is_of_stored_node => return Err(ApiError::already_exists(key)),
         Operation::Create(object) => return check_content(who, key, None, object, state),
         Operation::Replace(object) => object.clone(),
         Operation::Merge(patch) => merged(patch)?,
-        Operation::ReplaceStatus(object) if key.resource == storage::CLAIMS => object.clone(),
-        Operation::MergeStatus(patch) if key.resource == storage::CLAIMS => {
+        Operation::ReplaceStatus(object) if has_shared_status => object.clone(),
+        Operation::MergeStatus(patch) if has_shared_status => {
             merged(&json!({"status": patch[PersistentVolumeClaim::STATUS]}))?
         }
         _ => return Ok(()),

@@ -7,7 +7,8 @@ use sampan_api::{
     pod_model::well_known,
     storage,
     views::{
-        List, MemberStatus, NodeSpec, NodeStatus, ObjectMeta, PersistentVolumeClaimStatus as ClaimStatus, Taint, View,
+        List, MaintenanceStatus, MemberStatus, NodeSpec, NodeStatus, ObjectMeta,
+        PersistentVolumeClaimStatus as ClaimStatus, Taint, View,
     },
 };
 use sampan_replica::peers;
@@ -15,7 +16,13 @@ use sampan_state::Snapshot;
 use serde_json::Value;
 
 /// The resources of which a node writes only the status.
-const REPORTED: [&str; 4] = ["pods", storage::CLAIMS, storage::VOLUMES, storage::SNAPSHOTS];
+const REPORTED: [&str; 5] = [
+    "pods",
+    storage::CLAIMS,
+    storage::VOLUMES,
+    storage::SNAPSHOTS,
+    well_known::MAINTENANCES,
+];
 
 /// The fields of a claim's status that an expansion on the node changes.
 const OF_EXPANSION: [&str; 4] = [
@@ -80,6 +87,7 @@ pub fn check(
             }
             node.and_then(|_| protected_in_node(stored, next, is_of_server))
         }
+        (Some(node), well_known::MAINTENANCES, Some(stored)) => protected_in_maintenance(node, stored, next),
         (Some(_), resource, Some(stored)) if REPORTED.contains(&resource) => {
             protected_in_report(resource, stored, next)
         }
@@ -195,6 +203,26 @@ fn protected_in_report(resource: &str, stored: &Object, next: &Object) -> Option
     ])
 }
 
+/// Returns a changed part of a Maintenance other than the report on the node's own step.
+fn protected_in_maintenance(node: &str, stored: &Object, next: &Object) -> Option<String> {
+    let statuses = [stored, next].map(|maintenance| maintenance.field_value("status"));
+    let [old, new] = statuses.each_ref().map(MaintenanceStatus::new);
+    let others = |status: MaintenanceStatus<'_>| {
+        let mut fields = status.json().as_object().cloned().unwrap_or_default();
+        fields.remove(MaintenanceStatus::REPORT.name);
+        fields
+    };
+    let is_own = old.step().node() == node && new.report().step() == old.step().id();
+    first_changed([
+        ("the report on another step", !is_own),
+        ("the status, except for its report", others(old) != others(new)),
+        (
+            "its report beyond 64 KiB",
+            new.report().json().to_string().len() > 64 << 10,
+        ),
+    ])
+}
+
 fn first_changed(parts: [(&str, bool); 3]) -> Option<String> {
     parts
         .into_iter()
@@ -204,6 +232,20 @@ fn first_changed(parts: [(&str, bool); 3]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_writes_only_the_report_on_its_own_step() {
+        let maintenance = |phase: &str, reported: &str| {
+            let step = serde_json::json!({"id": "2", "node": "n1"});
+            let status = serde_json::json!({"phase": phase, "step": step, "report": {"step": reported}});
+            Object::default().with_field("status", &status)
+        };
+        let may = |node, next| protected_in_maintenance(node, &maintenance("Running", "1"), &next).is_none();
+        assert!(may("n1", maintenance("Running", "2")));
+        assert!(!may("n2", maintenance("Running", "2")));
+        assert!(!may("n1", maintenance("Running", "3")));
+        assert!(!may("n1", maintenance("Succeeded", "2")));
+    }
 
     #[test]
     fn a_node_cannot_remove_taints_that_are_unreadable() {

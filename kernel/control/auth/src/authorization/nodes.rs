@@ -2,12 +2,12 @@
 use super::{Verb, proxy_reads};
 use sampan_api::{
     Key, Object, Revision, Selection, ingress_references, plugin,
-    pod_model::references,
+    pod_model::{references, well_known::MAINTENANCES},
     service_account::DEFAULT_ACCOUNT,
     storage,
     views::{
-        PersistentVolumeClaimSpec, PersistentVolumeSpec, PersistentVolumeStatus, PodSpec, SecretReference,
-        VolumeAttachmentSpec,
+        MaintenanceStatus, PersistentVolumeClaimSpec, PersistentVolumeSpec, PersistentVolumeStatus, PodSpec,
+        SecretReference, VolumeAttachmentSpec,
     },
     wasm_annotations,
 };
@@ -43,6 +43,8 @@ enum ObjectScope {
     OwnAttachments,
     /// Secrets and ConfigMaps named by Ingresses and the Gateway API.
     ForProxy,
+    /// The Maintenance, while its step is for this node.
+    OwnStep,
 }
 
 /// Annotation of a volume: the node that last mounted it for `sampan volume`, if that has no other right to it.
@@ -62,9 +64,11 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
             "ingresses.networking.k8s.io",
             "ingressclasses.networking.k8s.io",
             "plugins.sampan.dev",
+            MAINTENANCES,
         ],
         ObjectScope::All,
     ),
+    (&[Verb::UpdateStatus], &[MAINTENANCES], ObjectScope::OwnStep),
     (READ, &["configmaps"], ObjectScope::DnsSettings),
     (READ, &["secrets", "configmaps"], ObjectScope::NamedByOwnPods),
     (&[Verb::Get], &["serviceaccounts"], ObjectScope::OwnAccounts),
@@ -184,6 +188,9 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
             !key.name.is_empty() && claims.any(|claim| volume_needs(&claim, key, state))
         }
         ObjectScope::OwnAttachments => state.get(key).is_none_or(|attachment| attaches_to(&attachment, node)),
+        ObjectScope::OwnStep => state
+            .get(key)
+            .is_some_and(|one| MaintenanceStatus::new(&one.field_value("status")).step().node() == node),
         ObjectScope::ForProxy => proxy_reads::allows(key, state),
     }
 }

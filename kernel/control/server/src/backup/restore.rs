@@ -4,7 +4,7 @@
 //! keeps its authority if the file has the keys.
 //!
 //! Keeps the invariant S18 of `docs/internals/backup.md`.
-use sampan_api::kinds::JOIN_TOKENS;
+use sampan_api::{kinds::JOIN_TOKENS, pod_model::well_known::MAINTENANCES};
 use sampan_atomic_file::ignoring;
 use sampan_auth::revocation;
 use sampan_replica::{CHECKPOINTS, ReplicaConfig, clock, peers, write_encoded_checkpoint};
@@ -50,8 +50,9 @@ pub fn new_cluster(name: &str) -> String {
 }
 
 /// Returns whether a resource is restored: Member objects are of the old servers, and tokens may have been used or revoked since.
+/// A Maintenance would run its command again.
 fn stays(resource: &str) -> bool {
-    resource != peers::RESOURCE && resource != JOIN_TOKENS
+    ![peers::RESOURCE, JOIN_TOKENS, MAINTENANCES].contains(&resource)
 }
 
 /// A restore that is written, and takes effect with [`Restore::commit`]. Dropping it before that removes its files.

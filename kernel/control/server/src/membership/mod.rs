@@ -35,7 +35,7 @@ use tokio_util::sync::CancellationToken;
 pub const FIRST_MEMBER: u64 = 1;
 
 /// A learner at most this many entries behind becomes a voter: it receives them within a moment.
-const CAUGHT_UP: u64 = 200;
+pub const CAUGHT_UP: u64 = 200;
 
 /// Delay between two steps while a server joins.
 const JOIN_DELAY: Duration = Duration::from_millis(10);

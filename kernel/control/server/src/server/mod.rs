@@ -425,7 +425,8 @@ fn start_policies(
     events: &EventRecorder,
 ) -> (Arc<ControllerApi>, Policies) {
     let declared = &config.builtin_plugins;
-    let controllers = Arc::new(ControllerApi::new(config.event_ttl, config.pod_gc, declared));
+    let controllers = ControllerApi::new(config.event_ttl, config.pod_gc, declared);
+    let controllers = Arc::new(controllers.with_replica(replica.clone()));
     let policies = Policies::start(replica, engine, declared, events, controllers.clone());
     (controllers, policies)
 }

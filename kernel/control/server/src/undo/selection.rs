@@ -3,6 +3,7 @@ use super::author::conflict;
 use crate::history::{Entry, Excerpt, retention};
 use sampan_api::{
     ApiError, Key, Reason, Revision, definition,
+    pod_model::well_known::MAINTENANCES,
     rpc::{self, HistoryRecord, history_record::Action},
     storage,
     time::Timestamp,
@@ -109,6 +110,11 @@ fn why_not(entry: &Entry, own: &[&Entry]) -> Option<String> {
         ),
         _ if is_deletion && revocation::is_machine(key) => {
             format!("the deletion of {key} has revoked the machine's certificates: join it again")
+        }
+        _ if key.resource == MAINTENANCES => {
+            format!(
+                "{key} runs commands on machines, which undo never starts: use `sampan maintain` or `sampan upgrade`"
+            )
         }
         _ if record.kept => return None,
         _ if is_deletion => format!(

@@ -1,7 +1,10 @@
 //! Checks a controller's plan and converts it to the kernel's types.
 use super::types;
 use crate::{InvalidAnswer, invalid};
-use sampan_api::{Key, MAX_OBJECT_BYTES, Object, Operation, Write, definition, kinds, plan::Deletion};
+use sampan_api::{
+    Key, MAX_OBJECT_BYTES, Object, Operation, Write, definition, kinds, plan::Deletion,
+    pod_model::well_known::MAINTENANCES,
+};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -95,7 +98,7 @@ pub(super) fn kernel_plan(plan: types::Plan) -> Result<ControllerPlan, InvalidAn
 }
 
 /// Checks that a controller may write objects of a built-in resource under this key.
-fn check_key(key: &Key) -> Result<(), InvalidAnswer> {
+fn check_key(key: &Key, operation: &types::Operation) -> Result<(), InvalidAnswer> {
     let kind =
         kinds::of_resource(&key.resource).ok_or_else(|| invalid!("no resource \"{}\" is known", key.resource))?;
     if kind.namespaced == key.namespace.is_empty() {
@@ -104,7 +107,9 @@ fn check_key(key: &Key) -> Result<(), InvalidAnswer> {
             if kind.namespaced { "needs" } else { "has no" }
         ));
     }
-    if kind.governs_cluster() {
+    // The task of a Maintenance is in its spec, which only administrators write.
+    let is_progress = key.resource == MAINTENANCES && matches!(operation, types::Operation::PatchStatus(_));
+    if kind.governs_cluster() && !is_progress {
         return Err(invalid!(
             "{key}: controllers cannot write objects of {}",
             kind.api_version
@@ -118,7 +123,7 @@ fn kernel_write(write: types::Write) -> Result<Write, InvalidAnswer> {
     // The server checks the scope and the kind of a custom resource, since they are part of the state.
     let is_custom = definition::is_custom_resource(&key.resource);
     if !is_custom {
-        check_key(&key)?;
+        check_key(&key, &write.operation)?;
     }
 
     let object = |json: &str| -> Result<Object, InvalidAnswer> {
@@ -186,6 +191,21 @@ mod tests {
             writes: Vec::new(),
             events: Vec::new(),
             wake_ups: vec![wake_up; count],
+        }
+    }
+
+    #[test]
+    fn a_controller_writes_only_the_status_of_a_maintenance() {
+        use types::Operation::{Create, Delete, Patch, PatchStatus, Replace};
+        let key = Key::new(MAINTENANCES, "", "default");
+        assert!(check_key(&key, &PatchStatus(String::new())).is_ok());
+        for operation in [
+            Create(String::new()),
+            Replace(String::new()),
+            Patch(String::new()),
+            Delete,
+        ] {
+            assert!(check_key(&key, &operation).is_err());
         }
     }
 

@@ -195,6 +195,11 @@ impl Agent {
         *self.node.config.ingress_limits.borrow()
     }
 
+    /// Returns the node's client of the control plane.
+    pub fn plane(&self) -> &ControlPlane {
+        &self.node.plane
+    }
+
     /// Returns the node's image store.
     pub fn images(&self) -> &Store {
         &self.node.images.store

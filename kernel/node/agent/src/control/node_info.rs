@@ -72,7 +72,10 @@ impl NodeInfo {
     /// network of pods, if any.
     pub fn detect(config: &AgentConfig, serves: SocketAddr, network: Option<&PreparedNetwork>) -> Self {
         let machine = Machine::detect(config);
-        let status = machine.status(config, serves, network.and_then(PreparedNetwork::listens));
+        let mut status = machine.status(config, serves, network.and_then(PreparedNetwork::listens));
+        if let Some(installation) = config.installation {
+            status[NodeStatus::INSTALLATION] = installation.into();
+        }
 
         let pod_cidr = if config.rootless {
             String::new()

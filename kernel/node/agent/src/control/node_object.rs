@@ -83,10 +83,14 @@ async fn create(plane: &ControlPlane, identity: &NodeInfo, status: &Value) -> Re
 fn updates(identity: &NodeInfo, status: &Value, found: &Object) -> Vec<Write> {
     let stored = found.field_value(Node::STATUS.name);
     let mut status = with_other_addresses(with_other_conditions(status.clone(), &stored), &stored);
-    // In a patch, only null removes a list.
-    for list in [NodeStatus::FAILURES.name, NodeStatus::UNENCRYPTED_PEERS.name] {
-        if status[list].is_null() && !stored[list].is_null() {
-            status[list] = Value::Null;
+    // In a patch, only null removes a field.
+    for field in [
+        NodeStatus::FAILURES.name,
+        NodeStatus::UNENCRYPTED_PEERS.name,
+        NodeStatus::INSTALLATION.name,
+    ] {
+        if status[field].is_null() && !stored[field].is_null() {
+            status[field] = Value::Null;
         }
     }
 

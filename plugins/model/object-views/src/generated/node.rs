@@ -64,6 +64,8 @@ view! {
         FEATURES features: NodeFeatures<'a> = "features";
         /// The images on the node, which the scheduler takes into account; agents do not report them.
         IMAGES images: List<'a, ContainerImage<'a>> = "images";
+        /// Package or Binary if the node runs as the service of `sampan install`, which a Maintenance needs; a field of Sampan's own.
+        INSTALLATION installation: &'a str = "installation";
         /// The node's hardware, kernel and software.
         NODE_INFO node_info: NodeSystemInfo<'a> = "nodeInfo";
         /// The node's phase, in an old form.
@@ -92,6 +94,7 @@ builder! {
         failures: [NodeFailureBuilder] = "failures";
         features: NodeFeaturesBuilder = "features";
         images: [ContainerImageBuilder] = "images";
+        installation: String = "installation";
         node_info: NodeSystemInfoBuilder = "nodeInfo";
         phase: String = "phase";
         runtime_handlers: [NodeRuntimeHandlerBuilder] = "runtimeHandlers";

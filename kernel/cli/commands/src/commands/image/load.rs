@@ -97,7 +97,7 @@ pub async fn send(file: Option<&Path>, node: &str, work: &str, session: &Session
 }
 
 /// As [`send`], but returns the names.
-async fn upload(file: Option<&Path>, node: &str, work: &str, session: &Session) -> Result<Vec<String>> {
+pub async fn upload(file: Option<&Path>, node: &str, work: &str, session: &Session) -> Result<Vec<String>> {
     let (reader, total): (Pin<Box<dyn AsyncRead + Send>>, u64) = match file {
         None => {
             let stdin = sampan_system::terminal::duplicate(std::io::stdin()).context("cannot read stdin")?;

@@ -7,7 +7,7 @@ mod directory;
 mod load;
 mod temporary;
 
-pub use load::{load_component, load_for_development};
+pub use load::{load_component, load_for_development, upload};
 
 use crate::Binary;
 use anyhow::{Context, Result, bail};

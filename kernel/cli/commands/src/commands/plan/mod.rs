@@ -100,7 +100,7 @@ impl<'a> Change<'a> {
         self.add(key, Action::Write(rpc::WriteRequest { call: Some(call) }))
     }
 
-    async fn simulate(&self, session: &Session) -> Result<rpc::PlanReport> {
+    pub async fn simulate(&self, session: &Session) -> Result<rpc::PlanReport> {
         if self.steps.is_empty() {
             return Ok(rpc::PlanReport::default());
         }
@@ -121,7 +121,7 @@ impl<'a> Change<'a> {
         Ok(self.to_value(&self.simulate(session).await?))
     }
 
-    fn to_value(&self, report: &rpc::PlanReport) -> Value {
+    pub fn to_value(&self, report: &rpc::PlanReport) -> Value {
         let step = |(step, result): (&Step<'_>, &rpc::StepResult)| {
             let error = result.failure.as_ref().map(|failure| ApiError::from(failure).message);
             let done = if error.is_some() { "refused" } else { step.word(result) };

@@ -172,6 +172,14 @@ pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
     Ok(())
 }
 
+/// As `snapshot save FILE --with-keys`. Returns a line about the snapshot.
+pub async fn save_with_keys(path: &Path, session: &Session) -> Result<String> {
+    let mut temporary = AtomicFile::begin(path, ".snapshot-", false)?;
+    let summary = receive(session, Protection::OwnKeys { with_keys: true }, temporary.file()).await?;
+    temporary.keep()?;
+    Ok(summary)
+}
+
 /// Writes the snapshot that the server streams, verifies its checksum, and returns a line about it.
 async fn receive(session: &Session, protection: Protection, out: &mut dyn Write) -> Result<String> {
     let with_keys = protection.with_keys();

@@ -22,6 +22,7 @@ const OURS: &[&str] = &[
     "NodeDaemonEndpoints.ports",
     "NodeStatus.certificateExpiry",
     "NodeStatus.failures",
+    "NodeStatus.installation",
     "NodeStatus.unencryptedPeers",
 ];
 

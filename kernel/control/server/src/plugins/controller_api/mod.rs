@@ -1,6 +1,7 @@
 //! The server's part in the reads and plans of controllers and schedulers: documents that are not stored, validation, and admission.
 mod discovery;
 mod pages;
+mod server_progress;
 mod settings;
 mod tls_secrets;
 
@@ -18,6 +19,7 @@ use sampan_admission::{Admission, Author, Chain};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Write,
     plugin::{BuiltinPlugin, SlotGrants, World},
+    pod_model::well_known::SERVER_PROGRESS,
     service_account,
     time::Timestamp,
 };
@@ -27,6 +29,7 @@ use sampan_auth::{
 };
 use sampan_objects::{admit_controller_plan, applying};
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
+use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{
@@ -55,6 +58,8 @@ pub struct ControllerApi {
     reviewer: OnceLock<Option<(Weak<Admission>, Handle)>>,
     /// Set in a fork, whose thread makes each review itself, and gives it up when this future ends.
     gives_up: Option<GiveUp>,
+    /// A fork has none.
+    replica: Option<ReplicaHandle>,
 }
 
 pub type GiveUp = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
@@ -69,6 +74,15 @@ impl ControllerApi {
             slot_grants: controllers.map(|builtin| (builtin.slot, builtin.slot_grants)).collect(),
             reviewer: OnceLock::new(),
             gives_up: None,
+            replica: None,
+        }
+    }
+
+    /// Lets controllers read the progress of the servers.
+    pub fn with_replica(self, replica: ReplicaHandle) -> Self {
+        ControllerApi {
+            replica: Some(replica),
+            ..self
         }
     }
 
@@ -81,6 +95,7 @@ impl ControllerApi {
             slot_grants: self.slot_grants.clone(),
             reviewer: OnceLock::new(),
             gives_up: Some(gives_up),
+            replica: None,
         }
     }
 
@@ -111,6 +126,7 @@ impl ControllerApi {
             slot_grants: BTreeMap::new(),
             reviewer: OnceLock::from(None),
             gives_up: None,
+            replica: None,
         })
     }
 }
@@ -147,7 +163,13 @@ impl ControlPlane for ControllerApi {
         let samples = self.samples.snapshot();
         let answers = self.trials.documents();
         let own_settings = self.settings.clone();
+        let replica = self.replica.clone();
+        let progress = OnceLock::new();
         Box::new(move |key, state| {
+            if let Some(replica) = replica.as_ref().filter(|_| &*key.resource == SERVER_PROGRESS) {
+                let document = || Arc::new(server_progress::document(&peers::members(state), &replica.status()));
+                return Some(progress.get_or_init(document).clone());
+            }
             discovery::document(key, state)
                 .or_else(|| samples.get(key).cloned())
                 .or_else(|| answers.get(key).cloned())

@@ -119,7 +119,7 @@ WantedBy=multi-user.target
 }
 
 /// Returns a path that has the same meaning in a unit, between double quotes.
-fn literal(path: &Path) -> Result<&str> {
+pub fn literal(path: &Path) -> Result<&str> {
     let is_special = |c: char| c.is_control() || "\"'\\%$".contains(c);
     let text = path
         .to_str()
