@@ -86,7 +86,10 @@ pub fn of_language(language: Language) -> Vec<(&'static str, &'static str)> {
             ("package.json", template!("javascript/package.json.txt")),
             ("tsconfig.json", template!("javascript/tsconfig.json.txt")),
             ("README.md", template!("javascript/README.md")),
-            (".gitignore", ".sampan-dev\n*.wasm\nbindings/\nbuild/\ndist/\nnode_modules/\n"),
+            (
+                ".gitignore",
+                ".sampan-dev\n*.wasm\nbindings/\nbuild/\ndist/\nnode_modules/\n",
+            ),
             ("rolldown.config.js", template!("javascript/rolldown.config.js")),
             ("log.js", template!("javascript/log.js")),
             ("plugin.js", template!("javascript/plugin.js")),

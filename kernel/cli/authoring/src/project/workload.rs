@@ -92,7 +92,7 @@ fn of_language(language: Language) -> (Vec<(&'static str, &'static str)>, [&'sta
                 ("server.js", template!("javascript/server.js")),
                 ("app.test.js", template!("javascript/app.test.js")),
                 ("package.json", template!("javascript/package.json.txt")),
-                (".gitignore", ".sampan-dev\n*.wasm\nnode_modules/\n"),
+                (".gitignore", ".sampan-dev\n*.wasm\nbuild/\ndist/\nnode_modules/\n"),
             ],
             ["app.js", "    npm install\n    npm test", "npm run build", ""],
         ),
