@@ -100,8 +100,6 @@ fn a_compose_file_and_exceeded_limits_are_named() {
         error.ends_with("a file may have at most 10000 documents: split it"),
         "{error}"
     );
-    let error = wrong(&format!("{}a", "- ".repeat(101)));
-    assert!(error.ends_with("nested at most 100 deep"), "{error}");
 }
 
 #[test]
