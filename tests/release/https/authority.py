@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import contextlib
 import http.client
 import json
 import os
@@ -77,8 +78,8 @@ class Authority:
         server.socket = context.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, daemon=True).start()
 
-    async def start_pebble(self) -> None:
-        """Pebble forgets all accounts, and makes a new root."""
+    async def start_pebble(self, lifetime: int = 90 * 24 * 3600) -> None:
+        """Pebble forgets all accounts, and makes a new root. `lifetime` is that of its certificates, in seconds."""
         await self.stop()
         settings = {
             "listenAddress": f"{GATEWAY}:{PEBBLE_PORT}",
@@ -87,6 +88,7 @@ class Authority:
             "privateKey": str(self.key_file),
             "httpPort": 80,
             "tlsPort": 443,
+            "certificateValidityPeriod": lifetime,
         }
         config = self.scratch / "pebble.json"
         config.write_text(json.dumps({"pebble": settings}))
@@ -176,8 +178,10 @@ def handler_of(authority: Authority) -> type[BaseHTTPRequestHandler]:
                 if name not in ("Content-Length", "Transfer-Encoding"):
                     self.send_header(name, value)
             self.send_header("Content-Length", str(len(answer.body)))
-            self.end_headers()
-            self.wfile.write(answer.body)
+            # The client may have been killed.
+            with contextlib.suppress(OSError):
+                self.end_headers()
+                self.wfile.write(answer.body)
 
         do_GET = do_HEAD = do_POST = pass_on
 

@@ -162,6 +162,26 @@ async def renewal(site: Site) -> None:
     await site.until_printed("status", absent="Certificate")
 
 
+async def lifetime(site: Site) -> None:
+    """Without renewal information, a certificate is renewed after two thirds of its life. The self-check is off."""
+    seconds = 45
+    await site.authority.start_pebble(seconds)
+    await site.enable()
+    await site.cluster.sampan("acme", "enable", "--self-check=false")
+    await site.apply(ingress("shop", "shop.test"))
+    old = await site.trusted("shop.test")
+
+    async def unchanged() -> list[str]:
+        return [old] if await asyncio.to_thread(site.visit, site.cluster.server, "shop.test") == old else []
+
+    await until("the certificate is renewed", unchanged, site.cluster.timeout, 0.5)
+    first, second = site.authority.orders
+    expect(second.time - first.time > seconds / 2, site.authority.orders)
+
+    await site.apply(ingress("elsewhere", "elsewhere.test"))
+    await site.until_printed("status", "the authority has refused: elsewhere.test")
+
+
 async def delay(site: Site) -> None:
     """A `Retry-After` holds through a restart and a new Ingress, and holds up no other host."""
     seconds = 40
@@ -190,5 +210,6 @@ CASES: dict[str, tuple[Callable[[Site], Awaitable[None]], int]] = {
     "gateway": (gateway, 1),
     "failover": (failover, 3),
     "renewal": (renewal, 1),
+    "lifetime": (lifetime, 1),
     "delay": (delay, 1),
 }

@@ -10,7 +10,7 @@ from typing import Any
 
 from chaos.cluster import Cluster, Host
 from chaos.machine import GATEWAY
-from chaos.system import Violation, run, until
+from chaos.system import Violation, now, run, until
 
 from .authority import DIRECTORY, Authority
 
@@ -88,9 +88,10 @@ class Site:
             http.client.HTTPResponse(stream).begin()
             return serial
 
-    async def trusted(self, host: str, *, other_than: str = "", machine: Host | None = None) -> str:
+    async def trusted(self, host: str, *, machine: Host | None = None) -> str:
         """Waits for a trusted answer, and returns the serial number of its certificate."""
-        serial = other_than
+        serial = ""
+        begun = now()
 
         async def missing() -> list[str]:
             nonlocal serial
@@ -98,9 +99,10 @@ class Site:
                 serial = await asyncio.to_thread(self.visit, machine or self.cluster.server, host)
             except OSError as error:
                 return [str(error)]
-            return ["it has the old one"] if serial == other_than else []
+            return []
 
         await until(f"{host} has a trusted certificate", missing, self.cluster.timeout, 0.05)
+        print(f"{host} is trusted after {now() - begun:.1f} s", flush=True)
         return serial
 
     def plain_status(self, host: str, path: str) -> int:

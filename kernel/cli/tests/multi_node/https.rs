@@ -38,6 +38,11 @@ mod trials {
     }
 
     #[test]
+    fn a_certificate_is_renewed_before_its_end() {
+        run("lifetime");
+    }
+
+    #[test]
     fn a_delay_of_the_authority_outlasts_a_restart() {
         run("delay");
     }

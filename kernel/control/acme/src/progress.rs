@@ -1,6 +1,6 @@
 //! The writes of each step of an order. Each step is one plan, so a new leader finds the order either before it or after it.
 //!
-//! Keeps the invariants A2, A4 and A5 of `docs/internals/acme.md`.
+//! Keeps the invariants A2 and A4 of `docs/internals/acme.md`, and with `order` A5 too.
 use crate::{
     demand::Demands,
     failure::Failure,
