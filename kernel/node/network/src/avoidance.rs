@@ -1,28 +1,79 @@
 //! Leaves the endpoints on silent nodes, and those that start after a boot, out of the kernel's frontends, as long as others
 //! are left. Each node decides this alone, from what its overlay hears, long before the servers know it.
 //!
+//! Silence alone ends no connection, since it may last only seconds. That needs the servers to remove the endpoint as well.
+//!
 //! Keeps the invariant N17 of `docs/internals/networking.md`.
+use crate::datapath::LostBackend;
 use sampan_data_plane::{AvoidedAddresses, Reachability};
-use sampan_node_plugins::network::{Backend, Datapath, Entry, Frontend, Op, Pool};
-use std::borrow::Cow;
+use sampan_node_plugins::network::{Backend, Datapath, Entry, EntryKey, Frontend, FrontendKey, Op, Pool};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 #[derive(Default)]
-pub struct Avoidance(AvoidedAddresses);
+pub struct Avoidance {
+    avoided: AvoidedAddresses,
+    /// The backends on silent nodes that the plugins' frontends still have.
+    silent: BTreeMap<FrontendKey, BTreeSet<LostBackend>>,
+}
 
 impl Avoidance {
     /// Sets the addresses, and returns those of the plugins' entries that this changes.
     pub fn set<'a>(&mut self, avoided: AvoidedAddresses, entries: impl Iterator<Item = &'a Entry>) -> Vec<Op> {
-        if avoided == self.0 {
+        if avoided == self.avoided {
             return Vec::new();
         }
-        let before = std::mem::replace(self, Avoidance(avoided));
-        let changed = entries.filter(|entry| before.of(entry) != self.of(entry));
-        changed.cloned().map(Op::Set).collect()
+        let before = std::mem::take(self);
+        self.avoided = avoided;
+
+        let mut changed = Vec::new();
+        for entry in entries {
+            if let Entry::Frontend(frontend) = entry {
+                self.note_silent(frontend);
+            }
+            if before.of(entry) != self.of(entry) {
+                changed.push(Op::Set(entry.clone()));
+            }
+        }
+        changed
+    }
+
+    /// Returns the backends on silent nodes that the plugins remove with these operations.
+    pub fn lost_by(&mut self, ops: &[Op]) -> Vec<LostBackend> {
+        let mut lost = Vec::new();
+        for op in ops {
+            match op {
+                Op::Set(Entry::Frontend(frontend)) => {
+                    let before = self.silent.remove(&frontend.key).unwrap_or_default();
+                    self.note_silent(frontend);
+                    let kept = self.silent.get(&frontend.key);
+                    lost.extend(before.difference(kept.unwrap_or(&BTreeSet::new())).copied());
+                }
+                Op::Remove(EntryKey::Frontend(key)) => lost.extend(self.silent.remove(key).unwrap_or_default()),
+                _ => {}
+            }
+        }
+        lost
+    }
+
+    fn note_silent(&mut self, frontend: &Frontend) {
+        let pools = frontend.outside.iter().chain([&frontend.inside]);
+        for backend in pools.flat_map(|pool| &pool.backends) {
+            if self.reachability(backend) == Reachability::Silent {
+                self.silent.entry(frontend.key).or_default().insert(LostBackend {
+                    frontend: frontend.key,
+                    address: backend.address,
+                    port: backend.port,
+                });
+            }
+        }
     }
 
     /// Returns the operations for the kernel.
     pub fn of_ops<'a>(&self, ops: &'a [Op]) -> Cow<'a, [Op]> {
-        if self.0.is_empty() {
+        if self.avoided.is_empty() {
             return Cow::Borrowed(ops);
         }
         let one = |op: &Op| match op {
@@ -34,7 +85,7 @@ impl Avoidance {
 
     /// Returns the datapath for the kernel.
     pub fn of_datapath(&self, datapath: Datapath) -> Datapath {
-        if self.0.is_empty() {
+        if self.avoided.is_empty() {
             return datapath;
         }
         Datapath::with(datapath.entries().map(|entry| self.of(entry).into_owned()))
@@ -71,7 +122,7 @@ impl Avoidance {
     }
 
     fn reachability(&self, backend: &Backend) -> Reachability {
-        self.0.of(backend.address.into())
+        self.avoided.of(backend.address.into())
     }
 }
 
@@ -113,9 +164,26 @@ mod tests {
 
     #[test]
     fn a_starting_pod_is_preferred_to_a_silent_node() {
-        let avoidance = Avoidance(second_node().with_starting(&[[10, 42, 3, 2].into()]));
+        let mut avoidance = Avoidance::default();
+        avoidance.set(second_node().with_starting(&[[10, 42, 3, 2].into()]), [].iter());
         assert_eq!(*avoidance.of(&frontend(&[(2, 1), (3, 1)])), frontend(&[(3, 1)]));
         assert_eq!(*avoidance.of(&frontend(&[(1, 1), (3, 1)])), frontend(&[(1, 1)]));
+    }
+
+    #[test]
+    fn a_backend_is_lost_only_if_it_is_removed_while_its_node_is_silent() {
+        let (all, mut avoidance) = ([frontend(&[(1, 1), (2, 1)])], Avoidance::default());
+        let lost_by = |avoidance: &mut Avoidance, nodes: &[(u8, u16)]| {
+            let lost = avoidance.lost_by(&[Op::Set(frontend(nodes))]);
+            Vec::from_iter(lost.iter().map(|backend| backend.address.to_string()))
+        };
+        avoidance.set(second_node(), all.iter());
+        assert!(lost_by(&mut avoidance, &[(2, 1)]).is_empty());
+        assert_eq!(lost_by(&mut avoidance, &[(3, 1)]), ["10.42.2.2"]);
+
+        assert!(lost_by(&mut avoidance, &[(1, 1), (2, 1)]).is_empty());
+        avoidance.set(AvoidedAddresses::default(), all.iter());
+        assert!(lost_by(&mut avoidance, &[(1, 1)]).is_empty());
     }
 
     #[test]

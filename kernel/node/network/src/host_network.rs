@@ -3,7 +3,7 @@
 //! Keeps the invariants N6 and N8 of `docs/internals/networking.md`.
 use crate::{
     NetworkConfig,
-    datapath::{ChangeResult, DatapathError, KernelDatapath, Listener, Settings, create_guard},
+    datapath::{ChangeResult, DatapathError, KernelDatapath, Listener, LostBackend, Settings, create_guard},
     direct, dns,
     firewall::{Firewall, HostFirewall},
     health::{HealthReporter, Part},
@@ -261,6 +261,13 @@ impl HostNetwork {
                 }
                 self.stale = true;
             }
+        }
+    }
+
+    /// Ends the established connections to these backends.
+    pub fn lose(&mut self, backends: Vec<LostBackend>) {
+        if let Some(kernel) = &mut self.kernel {
+            kernel.lose(backends);
         }
     }
 

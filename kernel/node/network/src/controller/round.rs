@@ -94,11 +94,13 @@ impl NetworkController {
 
         let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
         self.waking.hold(&ops, entries());
+        let lost = self.avoidance.lost_by(&ops);
         let avoided = avoided.map(|addresses| self.avoidance.set(addresses, entries()));
         ops.extend(avoided.into_iter().flatten());
 
         self.publish();
         self.settle(&ops);
+        self.host_network.lose(lost);
         self.waking.release();
         self.report_repair();
 

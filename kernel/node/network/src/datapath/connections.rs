@@ -3,7 +3,11 @@
 //! Linux remembers the backend chosen at a connection's first packet, together with the connection's ports. An
 //! unanswered connection would be sent to a removed backend until its entry times out (two minutes for TCP), and so
 //! would a new connection from the same port. A UDP entry lasts as long as the client sends. So these entries are
-//! deleted when a backend is removed, and the next packet gets a new backend. Established connections are not touched.
+//! deleted when a backend is removed, and the next packet gets a new backend.
+//!
+//! Established connections stay, unless their backend is lost: it was removed while its node was silent. Nobody would
+//! ever close these, and a client would repeat its packets for a quarter of an hour. Without the entry, the next packet
+//! reaches another backend, which answers with a reset.
 //!
 //! A reply may be under way during a scan. Deleting the entry then would remove its address translation, and the client
 //! would get a reset. So an unanswered connection is deleted only if the next scan finds it unanswered again.
@@ -35,6 +39,14 @@ const MAX_FORGOTTEN: usize = 100_000;
 /// CPU handles no packets.
 const SCAN_INTERVAL: Duration = Duration::from_millis(250);
 
+/// A backend that a frontend has lost together with the backend's node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LostBackend {
+    pub frontend: FrontendKey,
+    pub address: Address,
+    pub port: u16,
+}
+
 /// Deletes stale conntrack entries.
 #[derive(Default)]
 pub(super) struct Connections {
@@ -44,6 +56,8 @@ pub(super) struct Connections {
     again: RemovedBackends,
     /// Connections that the last scan found unanswered.
     unanswered: HashSet<Vec<u8>>,
+    /// Backends whose established connections the next scan deletes.
+    pub(super) lost: BTreeSet<LostBackend>,
     last: Option<Instant>,
     /// A failure was logged already.
     has_logged_failure: bool,
@@ -59,7 +73,7 @@ impl Connections {
     /// Returns the time of the next scan, if one is needed.
     pub(super) fn due(&self) -> Option<Instant> {
         let pause = || self.last.map_or_else(Instant::now, |last| last + SCAN_INTERVAL);
-        (!self.left.is_empty() || !self.again.is_empty()).then(pause)
+        (!self.left.is_empty() || !self.again.is_empty() || !self.lost.is_empty()).then(pause)
     }
 
     /// Deletes stale connections, if a scan is due. A failure is logged once, and does not stop the datapath.
@@ -67,7 +81,8 @@ impl Connections {
         if self.due().is_none_or(|due| due > Instant::now()) {
             return;
         }
-        match self.look(socket, now, services) {
+        let lost = forget_lost(socket, &std::mem::take(&mut self.lost));
+        match self.look(socket, now, services).and(lost) {
             Ok(()) => self.has_logged_failure = false,
             Err(_) if self.has_logged_failure => {}
             Err(error) => {
@@ -131,6 +146,34 @@ impl Connections {
         }
         Ok(())
     }
+}
+
+/// Deletes the TCP connections to these backends.
+fn forget_lost(socket: &mut Socket, lost: &BTreeSet<LostBackend>) -> io::Result<()> {
+    for family in BTreeSet::from_iter(lost.iter().map(|backend| backend.address.family())) {
+        let mut stale = Vec::new();
+        ask(socket, family, ConntrackQuery::Redirected, |connection| {
+            let is_lost = |destination| {
+                let frontend = FrontendKey::new(destination, connection.to.1, Protocol::Tcp);
+                let (address, port) = connection.by;
+                lost.contains(&LostBackend {
+                    frontend,
+                    address,
+                    port,
+                })
+            };
+            let is_redirected = connection.protocol == TCP && connection.status & DST_NAT != 0;
+            let destinations = [Destination::Address(connection.to.0), Destination::Node(family)];
+            if is_redirected && destinations.into_iter().any(is_lost) && stale.len() < MAX_FORGOTTEN {
+                stale.push(connection.named());
+            }
+        })?;
+
+        for named in stale {
+            delete(socket, family, &named)?;
+        }
+    }
+    Ok(())
 }
 
 /// Selects stale connections.

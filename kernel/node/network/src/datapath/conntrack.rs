@@ -48,6 +48,8 @@ pub(super) const SCTP: u8 = protocol(Protocol::Sctp);
 pub(super) enum ConntrackQuery {
     Unanswered,
     Udp,
+    /// Those whose destination is translated.
+    Redirected,
 }
 
 /// Deletes a connection. It is not an error if the connection has ended meanwhile.
@@ -79,6 +81,10 @@ pub(super) fn ask(
         ConntrackQuery::Unanswered => {
             bytes.u32(STATUS, 0);
             bytes.u32(STATUS_MASK, SEEN_REPLY);
+        }
+        ConntrackQuery::Redirected => {
+            bytes.u32(STATUS, DST_NAT);
+            bytes.u32(STATUS_MASK, DST_NAT);
         }
         ConntrackQuery::Udp => {
             bytes.nested(ORIGINAL, |bytes| {

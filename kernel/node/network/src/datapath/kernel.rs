@@ -2,7 +2,7 @@
 use super::{
     DatapathError, PodLink, Settings,
     changes::Changes,
-    connections::Connections,
+    connections::{Connections, LostBackend},
     forwarding, half_closed,
     listeners::{Listener, keys},
     nft::{Batch, SendError, Socket},
@@ -199,6 +199,11 @@ impl KernelDatapath {
         let frontends = &self.state.frontends;
         let services = &self.settings.service_ranges;
         self.connections.forget(&mut self.socket, frontends, services);
+    }
+
+    /// Makes [`KernelDatapath::forget`] remove the established connections to these backends, too.
+    pub fn lose(&mut self, backends: Vec<LostBackend>) {
+        self.connections.lost.extend(backends);
     }
 
     /// Removes the table and the routes.

@@ -14,8 +14,8 @@
 //! - a change is one transaction; if it is refused, the previous state remains;
 //! - a connection to a socket that the cluster itself listens on is never redirected, whatever is wanted (`listeners`);
 //! - a packet sees the table before or after a change; one in between is dropped, and must be retransmitted;
-//! - established connections keep their backend; unanswered connections to a removed backend, and UDP flows, get a new
-//!   one;
+//! - established connections keep their backend, unless it is lost with its node; unanswered connections to a removed
+//!   backend, and UDP flows, get a new one;
 //! - the table is found by its name and the routes by their protocol number, so the next start replaces whatever a
 //!   crash has left.
 mod changes;
@@ -49,6 +49,7 @@ mod silent;
 mod state;
 mod tracking_size;
 
+pub use connections::LostBackend;
 pub use error::DatapathError;
 pub use guard::create_guard;
 pub(crate) use holding::HoldingTable;

@@ -1,5 +1,6 @@
-//! Removed backends: unanswered connections get another backend, and established ones continue.
+//! Removed backends: unanswered connections get another backend, and established ones continue unless it is lost.
 use crate::datapath::{entries::*, lab::*, traffic::*};
+use sampan_network::datapath::LostBackend;
 use sampan_node_plugins::network::{Backend, EntryKey, Frontend, Op, Pool, Protocol};
 use std::{
     io,
@@ -41,6 +42,29 @@ fn a_connection_that_was_tried_to_a_backend_that_left_is_tried_to_another() {
     assert_eq!(again.unwrap().seen.0, "pod4");
     lab.pods[1].namespace.ip(&format!("route del {blackhole}"));
     assert!(stands.is_alive());
+}
+
+#[test]
+fn only_the_connections_to_a_lost_backend_are_reset() {
+    or_skip!();
+    let mut lab = Lab::of(3);
+    let [one, other] = [1, 2].map(|pod: usize| lab.pods[pod].address());
+    let unchanged = at("10.96.0.11", Protocol::Tcp, pool(&[one]));
+    set(&mut lab, &[tcp(pool(&[one])), unchanged.clone()]);
+    let [mut lost, mut kept] = [service(), "10.96.0.11:80".parse().unwrap()]
+        .map(|to| Connection::open(&lab.pods[0].namespace, to, TIMEOUT).unwrap());
+
+    let moved = tcp(pool(&[other]));
+    let backend = LostBackend {
+        frontend: moved.key,
+        address: one.into(),
+        port: backend(one, 1).port,
+    };
+    set(&mut lab, &[moved, unchanged]);
+    lab.act(|datapath| datapath.lose(vec![backend]));
+    lab.settle();
+    assert_eq!(lost.echo().unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+    assert!(kept.is_alive());
 }
 
 /// A backend is removed between the first packet of a connection and the reply, which it still sends.

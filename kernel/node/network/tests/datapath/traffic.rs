@@ -147,8 +147,14 @@ impl Connection {
 
     /// Returns whether the server still echoes.
     pub fn is_alive(&mut self) -> bool {
+        self.echo().is_ok_and(|echoed| &echoed == b"ping")
+    }
+
+    pub fn echo(&mut self) -> io::Result<[u8; 4]> {
         let mut echoed = [0; 4];
-        self.stream.write_all(b"ping").is_ok() && self.stream.read_exact(&mut echoed).is_ok() && &echoed == b"ping"
+        self.stream.write_all(b"ping")?;
+        self.stream.read_exact(&mut echoed)?;
+        Ok(echoed)
     }
 }
 
