@@ -23,9 +23,11 @@ pub struct Checked {
 impl Checked {
     fn new(kind: Kind, missing: &[impl std::borrow::Borrow<str>]) -> Self {
         let warning = || {
+            let mut advice = missing.iter().map(|import| imports::advice(import.borrow()));
             format!(
-                "nodes lack some of its imports, and it traps if it calls one: {}",
-                bounded(missing.join(", "))
+                "nodes lack some of its imports, and it traps if it calls one: {}{}",
+                bounded(missing.join(", ")),
+                advice.find(|text| !text.is_empty()).unwrap_or_default()
             )
         };
         Checked {

@@ -12,6 +12,7 @@ mod spin_http;
 mod sqlite;
 mod wasi;
 
+pub(crate) use missing::advice;
 use sampan_sandbox::workload::Purpose;
 use sampan_wasm_host::{
     Host,

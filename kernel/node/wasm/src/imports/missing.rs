@@ -12,6 +12,21 @@ use wasmtime::{
 /// The type of all missing resources. No function returns one.
 struct Missing;
 
+/// Returns the end of a message about a missing import, with what to use instead. It is empty for most imports.
+pub(crate) fn advice(import: &str) -> &'static str {
+    const DATABASES: [&str; 4] = [
+        "fermyon:spin/postgres",
+        "fermyon:spin/mysql",
+        "spin:postgres/",
+        "spin:mysql/",
+    ];
+    if DATABASES.iter().any(|prefix| import.starts_with(prefix)) {
+        ". To reach PostgreSQL or MySQL, use a driver that opens a socket, as examples/postgres in Sampan's repository does"
+    } else {
+        ""
+    }
+}
+
 pub(super) fn define(
     linker: &mut Linker<Host>,
     component: &Component,
@@ -44,7 +59,8 @@ fn define_item(
     match item {
         ComponentItem::ComponentFunc(function) => {
             let full_name = full_name.to_owned();
-            let trap = move || Err(format_err!("it called {full_name}, which nodes lack"));
+            let advice = advice(&full_name);
+            let trap = move || Err(format_err!("it called {full_name}, which nodes lack{advice}"));
             if function.async_() {
                 linker.func_new_concurrent(name, move |_, _, _, _| Box::pin(std::future::ready(trap())))?;
             } else {

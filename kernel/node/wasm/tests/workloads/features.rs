@@ -131,6 +131,20 @@ fn a_missing_import_is_a_warning_until_it_is_called() {
 }
 
 #[test]
+fn the_database_interfaces_of_spin_lead_to_the_example() {
+    for name in [
+        "fermyon:spin/mysql@2.0.0",
+        "fermyon:spin/postgres",
+        "spin:postgres/postgres@4.2.0",
+    ] {
+        let import = format!(r#"(import "{name}" (instance (export "open" (func))))"#);
+        let bytes = wat::parse_str(command(&import, "0.2.0")).unwrap();
+        let warning = check(&bytes).unwrap().warning.unwrap();
+        assert!(warning.contains("examples/postgres"), "{warning}");
+    }
+}
+
+#[test]
 fn check_agrees_with_the_linker() {
     let import = |name: &str, items: &str| format!(r#"(import "{name}" (instance {items}))"#);
     let importing = |name: &str, items: &str| command(&import(name, items), "0.2.0");
