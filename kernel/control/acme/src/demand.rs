@@ -42,6 +42,8 @@ pub struct Demands {
     pub wanted: BTreeMap<Key, Demand>,
     /// Also the Secrets of others.
     pub named: BTreeSet<Key>,
+    /// The Secrets that are left to another issuer.
+    pub left: BTreeSet<Key>,
 }
 
 impl Demands {
@@ -66,7 +68,7 @@ impl Demands {
                 demand.add(reference, &owners);
             }
         }
-        Demands { wanted, named }
+        Demands { wanted, named, left }
     }
 
     /// Returns whether a Secret may get a certificate for these hosts.

@@ -80,7 +80,7 @@ impl Review {
         }
         for record in Record::all(at.state) {
             if !demands.wanted.contains_key(&record.secret()) {
-                review.add_unused(&record, demands.named.contains(&record.secret()), at)?;
+                review.add_unused(&record, &demands, at)?;
             }
         }
         Ok(Review { demands, ..review })
@@ -174,7 +174,7 @@ impl Review {
     }
 
     /// The record stays for as long as its certificate is valid or in its Secret, since an Ingress may come back.
-    fn add_unused(&mut self, stored: &Record, is_named: bool, at: &Circumstances<'_>) -> Result<(), ApiError> {
+    fn add_unused(&mut self, stored: &Record, demands: &Demands, at: &Circumstances<'_>) -> Result<(), ApiError> {
         let is_own = matches!(stored.content(at.state), Content::Own(_));
         let is_valid = stored.issued.as_ref().is_some_and(|issued| at.now < issued.not_after);
         if !is_own && !is_valid {
@@ -182,10 +182,12 @@ impl Review {
             return Ok(());
         }
 
-        let message = match (is_named, is_own) {
-            (false, _) => "no Ingress or Gateway names the Secret, so it is not renewed",
-            (true, true) => "an annotation or a Certificate leaves the Secret to another issuer",
-            (true, false) => "the Secret is somebody else's now: delete it to get a certificate by ACME again",
+        let message = if demands.left.contains(&stored.secret()) {
+            "an annotation or a Certificate leaves the Secret to another issuer, such as cert-manager"
+        } else if demands.named.contains(&stored.secret()) {
+            "the Secret is somebody else's now: delete it to get a certificate by ACME again"
+        } else {
+            "no Ingress or Gateway names the Secret, so it is not renewed"
         };
         let record = Record {
             phase: Phase::Unused,
