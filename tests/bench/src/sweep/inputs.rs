@@ -42,7 +42,9 @@ pub fn write(folder: &Path, applications: usize, seed: u64) -> Result<Counts> {
     let (mut all, mut names) = (String::new(), Vec::new());
     for number in 0..applications / 5 {
         let mut text = String::new();
-        for object in application(number, "web", 0, random) {
+        // These go to several namespaces, which cannot share a host, and the peer never releases a deleted claim.
+        let is_wanted = |object: &Value| object["kind"] != "Ingress" && object["kind"] != "PersistentVolumeClaim";
+        for object in application(number, "web", 0, random).into_iter().filter(is_wanted) {
             text += &format!("---\n{}\n", sampan_manifests::yaml::to_text(&object)?);
         }
         all += &text;
