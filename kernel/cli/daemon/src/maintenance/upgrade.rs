@@ -85,7 +85,7 @@ impl Upgrade {
         let package = record.file(PACKAGE);
         let own_copy = if self.is_package { package.clone() } else { self.next() };
         copy(file, &own_copy)?;
-        let found = digest_of(&own_copy)?;
+        let found = Digest::of(&read(&own_copy)?);
         ensure!(found == digest, "the file has the digest {found}, and not {digest}");
 
         if self.is_package {
@@ -120,7 +120,7 @@ impl Upgrade {
         loop {
             stage = match stage {
                 Stage::New => match self.check(record) {
-                    Ok(()) if digest_of(&self.next())? == digest_of(&self.previous())? => Stage::Registering,
+                    Ok(()) if read(&self.next())? == read(&self.previous())? => Stage::Registering,
                     Ok(()) => Stage::Begun,
                     Err(error) => return Ok(Outcome::Failed(format!("{error:#}; nothing was changed"))),
                 },
@@ -235,9 +235,8 @@ fn inode(path: &Path) -> Result<u64> {
     Ok(file.ino())
 }
 
-fn digest_of(path: &Path) -> Result<Digest> {
-    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(Digest::of(&bytes))
+fn read(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// Makes a durable copy that can be run.

@@ -34,35 +34,45 @@ join_as_server() { "$@" --join 10.0.0.1:7443 --token "$TOKEN" --role server --li
 
 use_cluster() { mkdir -p ~/.sampan && cp ../machines/s1/home/.sampan/config ~/.sampan; }
 
-# Runs a container and a component, with two replicas each, behind an address that one of the nodes announces.
+# Runs a container and a component with two replicas each, behind an Ingress. The container also gets an announced address.
 start_application() {
-    sampan patch plugin load-balancer --type merge -p '{"spec": {"config": {"pools": {"lan": {"addresses": ["10.0.0.200/31"], "announce": true}}}}}'
+    sampan patch plugin load-balancer --type merge -p '{"spec": {"config": {"pools": {"lan": {"addresses": ["10.0.0.200/32"], "announce": true}}}}}'
     sampan image load --demo
-    sampan apply -f "$CLONE/examples/web"
-    local name
-    for name in site api; do
-        sampan expose deployment $name --name=$name-public --type=LoadBalancer --port=8000 --target-port=8080
-        sampan rollout status deploy/$name
-        until curl -fs -m 2 "$(address_of $name)"; do sleep 0.2; done
+    # A pod has up to half of its grace period to serve on, until all nodes have heard of its end.
+    for file in "$CLONE"/examples/web/*.yaml; do echo --- && sed "s/\(GracePeriodSeconds:\) 2/\1 10/" "$file"; done | sampan apply -f -
+    sampan expose deployment site --name=public --type=LoadBalancer --port=8000 --target-port=8080
+    sampan wait --for=condition=Available deploy/site deploy/api --timeout=300s
+    for address in 10.0.0.200:8000 10.0.0.{1,2,3}{/,/api}; do
+        until curl -fs -m 2 "$address"; do sleep 0.2; done
     done
 }
 
-address_of() { echo "$(field "service/$1-public" '.status.loadBalancer.ingress[0].ip'):8000"; }
+# send_requests NAME URL: 20 requests a second, each on a new connection. As with DNS, the name `nodes` has the address of each node.
+send_requests() {
+    exec curl -s -m 10 --connect-timeout 4 --resolve nodes:80:10.0.0.1,10.0.0.2,10.0.0.3 --rate 20/s -H 'Connection: close' \
+        -w '%{stderr}%{http_code} %{time_total} %{errormsg}\n' "$2?[1-100000]" >/dev/null 2>"$1.requests"
+}
 
-# Runs a command while each application gets 20 requests a second, each on a new connection. None may fail or take 5 s.
+# count_failures NAME ALLOWED
+count_failures() {
+    awk -v name="$1" -v allowed="$2" '$1 != 200 { failed++; print } $2 > slowest { slowest = $2 }
+        END { printf "%s: %d of %d requests failed; the slowest took %.2f s\n", name, failed, NR, slowest; exit failed > allowed || NR < 100 }' \
+        "$1.requests"
+}
+
+# under_requests MOVES COMMAND…: no request may fail, except that each move of the announced address ends the open connection.
 under_requests() {
-    local name clients=() failed=0
-    for name in site api; do
-        curl -s -m 5 --rate 20/s -H 'Connection: close' -w '%{stderr}%{http_code} %{time_total}\n' \
-            "$(address_of $name)/?[1-100000]" >/dev/null 2>$name.requests &
-        clients+=($!)
-    done
-    "$@"
+    local clients=() status=0
+    send_requests container nodes/ &
+    clients+=($!)
+    send_requests component nodes/api &
+    clients+=($!)
+    send_requests announced 10.0.0.200:8000/ &
+    clients+=($!)
+    "${@:2}"
     kill "${clients[@]}"
-    for name in site api; do
-        awk -v name=$name '$1 != 200 { failed++ } $2 > slowest { slowest = $2 }
-            END { printf "%s: %d of %d requests failed; the slowest took %.2f s\n", name, failed, NR, slowest; exit failed || NR < 100 }' \
-            $name.requests || failed=1
-    done
-    return $failed
+    count_failures container 0 || status=1
+    count_failures component 0 || status=1
+    count_failures announced "$1" || status=1
+    return $status
 }
