@@ -338,3 +338,17 @@ fn a_claim_that_a_waiting_namespace_deletes_later_does_not_keep_its_data() {
     );
     assert!(!plan.out.contains("keeps its data"), "{plan:?}");
 }
+
+#[test]
+fn a_line_names_the_cause_of_a_deletion_once() {
+    let stage = TestServer::new();
+    stage.ok("create namespace shop");
+    let snapshot = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": {"name": "monday"},
+        "spec": {"source": {"persistentVolumeClaimName": "data"}}});
+    assert_plan(&stage.feed("apply -n shop -f -", &snapshot.to_string()), 0, &[]);
+
+    let plan = stage.run("delete namespace shop --plan");
+    let line = plan.out.lines().find(|line| line.contains("DATA DELETED"));
+    let causes = line.map(|line| line.matches("with namespace shop").count());
+    assert_eq!(causes, Some(1), "{plan:?}");
+}

@@ -297,3 +297,64 @@ fn a_claim_that_scaling_is_about_to_delete_stops_the_undo() {
     assert_eq!(refused.code, 1, "{refused:?}");
     assert_has(&refused.out, &["sampan undo pvc/data-db-0 -n default"]);
 }
+
+const RUNS: &str = "
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: runs.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: runs, kind: Run}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    schema: &schema
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec: {type: object, properties: {size: {type: integer}}}
+          status:
+            type: object
+            properties: {phase: {type: string}, observedGeneration: {type: integer}, note: {type: string}}
+  - {name: v2, served: true, storage: false, subresources: {status: {}}, schema: *schema}
+";
+
+#[test]
+fn a_custom_object_returns_with_its_status_and_a_higher_generation() {
+    let stage = TestServer::new();
+    let patch = |flags: &str, patch: Value| stage.ok(&format!("patch run/a --type=merge {flags}-p {patch}"));
+    let set_status = |status: Value| patch("--subresource=status ", json!({"status": status}));
+    let stored = || serde_json::from_str::<Value>(&stage.ok("get run/a -o json")).unwrap();
+    apply(&stage, "", RUNS);
+
+    // No author chooses the status or the generation of a new object.
+    let run = json!({"apiVersion": "example.com/v1", "kind": "Run", "status": {"phase": "Done"},
+        "metadata": {"name": "a", "generation": 7, "finalizers": ["example.com/clean"]}});
+    assert_eq!(stage.feed("create -f -", &run.to_string()).code, 0);
+    assert_eq!(stored()["metadata"]["generation"], 1);
+    assert!(stored()["status"].is_null());
+
+    patch("", json!({"spec": {"size": 2}}));
+    set_status(json!({"phase": "Done", "observedGeneration": 2, "note": "old"}));
+    stage.ok("delete run/a --wait=false");
+    set_status(json!({"phase": "Cleaned", "observedGeneration": 3}));
+    patch("", json!({"metadata": {"finalizers": null}}));
+
+    // The definition loses a field, refuses that phase, and gets another storage version.
+    let changed = RUNS
+        .replace(", note: {type: string}", "")
+        .replace("phase: {type: string}", "phase: {type: string, enum: [Finished]}")
+        .replace("storage: true", "storage: false")
+        .replace("storage: false,", "storage: true,");
+    apply(&stage, "", &changed);
+    stage.ok("undo run/a");
+
+    let restored = stored();
+    assert_eq!(restored["status"], json!({"phase": "Done", "observedGeneration": 2}));
+    assert_eq!(restored["metadata"]["generation"], 3);
+    // The creation was the only write, so no operator has seen the object without its status.
+    assert_eq!(restored["metadata"]["resourceVersion"], last_revision(&stage, "run/a"));
+}

@@ -1,6 +1,7 @@
 //! Custom resources through kubectl.
-use crate::kubernetes_api::clients::control_plane;
-use serde_json::json;
+use crate::kubernetes_api::clients::{Clients, control_plane};
+use harness::test_server::TestServer;
+use serde_json::{Value, json};
 
 const DEFINITION: &str = "\
 apiVersion: apiextensions.k8s.io/v1
@@ -76,4 +77,51 @@ fn kubectl_manages_custom_resources() {
     assert!(strict.message(400).contains("unknown field \"spec.colour\""));
     kubectl.ok("delete crd widgets.example.com");
     kubectl.get(path).is(404);
+}
+
+#[test]
+fn each_request_for_a_deprecated_version_gets_one_warning() {
+    let Some((server, kubectl)) = control_plane() else {
+        return;
+    };
+    let deprecated = DEFINITION.replace("storage: false", "storage: false, deprecated: true");
+    assert_eq!(server.feed("apply -f -", &deprecated).code, 0);
+    let path = "/apis/example.com/v1alpha1/namespaces/default/widgets";
+    let widget = json!({"apiVersion": "example.com/v1alpha1", "kind": "Widget", "metadata": {"name": "a"}});
+
+    for reply in [
+        kubectl.post(path, &widget),
+        kubectl.get(path),
+        kubectl.get(&format!("{path}/a")),
+        kubectl.http("DELETE", &format!("{path}/a"), &[], ""),
+    ] {
+        let warning = "warning: 299 - \"example.com/v1alpha1 widget is deprecated; use example.com/v1 widget\"";
+        assert_eq!(reply.head.matches(warning).count(), 1, "{reply:?}");
+    }
+    assert!(!kubectl.get(&path.replace("v1alpha1", "v1")).head.contains("warning"));
+}
+
+#[test]
+fn the_audit_log_has_the_code_that_the_client_gets() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("audit.log");
+    let server = TestServer::with(dir, &["--no-agent", "--audit-log", log.to_str().unwrap()]);
+    let Some(kubectl) = Clients::of(&server) else { return };
+    assert_eq!(server.feed("apply -f -", DEFINITION).code, 0);
+    let path = "/apis/example.com/v1/namespaces/default/widgets";
+    let widget =
+        |spec| json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}, "spec": spec});
+
+    kubectl.post(path, &widget(json!({"size": 6}))).is(422);
+    let strict = format!("{path}?fieldValidation=Strict");
+    kubectl.post(&strict, &widget(json!({"colour": "red"}))).is(400);
+
+    let codes = || {
+        let text = std::fs::read_to_string(&log).unwrap();
+        let events = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let events = events.filter(|event| event["objectRef"]["resource"] == "widgets");
+        Vec::from_iter(events.map(|event| event["responseStatus"]["code"].clone()))
+    };
+    server.until("version", |_| codes().len() >= 2);
+    assert_eq!(codes(), [422, 400]);
 }

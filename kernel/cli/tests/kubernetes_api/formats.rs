@@ -104,3 +104,31 @@ fn kubectl_explains_custom_kinds() {
     assert!(!kubectl.get("/openapi/v2").body.contains("com.example.v1.Widget"));
     assert_eq!(kubectl.get("/openapi/v3/apis/example.com/v1").code, 404);
 }
+
+#[test]
+fn yaml_at_and_beyond_the_limit_of_nesting_fits_the_stack_of_a_server() {
+    let Some((_server, kubectl)) = control_plane() else {
+        return;
+    };
+    let path = "/apis/apps/v1/namespaces/default/controllerrevisions/a?fieldManager=test";
+    let headers = ["Content-Type: application/apply-patch+yaml", "Accept: application/yaml"];
+    let apply = |open: &str, close: &str, depth: usize| {
+        let head = "apiVersion: apps/v1\nkind: ControllerRevision\nmetadata: {name: a}\nrevision: 1";
+        let text = format!(
+            "{head}\ndata:\n {}{{a: b}}{}\n",
+            open.repeat(depth),
+            close.repeat(depth)
+        );
+        kubectl.http("PATCH", path, &headers, &text)
+    };
+
+    let stored = apply("{a: ", "}", 90);
+    assert_eq!(stored.code, 201, "{stored:?}");
+    for (open, close) in [("{a: ", "}"), ("- ", ""), ("{<<: ", "}")] {
+        let refused = apply(open, close, 101);
+        assert!(
+            refused.code == 400 && refused.body.contains("at most 100 deep"),
+            "{refused:?}"
+        );
+    }
+}

@@ -118,8 +118,12 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
     }
     check_depth(&next.to_json())?;
 
-    if stored.is_none() && custom.has_status() {
-        next.fields.remove("status");
+    if stored.is_none() {
+        // The state would keep the generation that the author names.
+        next.metadata.generation = 0;
+        if custom.has_status() {
+            next.fields.remove("status");
+        }
     }
     custom.schema().complete(next)?;
 
@@ -134,6 +138,19 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snap
         .extend(metadata.err().into_iter().flat_map(|error| error.causes));
 
     validate::conclude(next, report.causes)
+}
+
+/// Makes an admitted new object the successor of a deleted one of the same version. By the status its operator knows what is
+/// done. By the higher generation it looks again, and makes anew what its finalizer has removed.
+///
+/// As for a stored object, a changed schema prunes and defaults the status, but does not refuse it.
+pub fn succeed(custom: &KindVersion, deleted: &Object, next: &mut Object) -> Result<(), ApiError> {
+    next.metadata.generation = deleted.metadata.generation + 1;
+    if !custom.has_status() {
+        return Ok(());
+    }
+    next.fields.take_from(&deleted.fields, "status");
+    custom.schema().complete(next)
 }
 
 /// Returns the value at a path such as `.spec.replicas`; null if there is none.

@@ -222,6 +222,7 @@ async fn answer(
     record(&path, code, outcome.started);
     if let Some(recording) = &mut recording {
         recording.code = code;
+        recording.reason = Status::from_header_map(response.headers()).map(|status| ApiError::from(status).reason);
     }
     Ok(response)
 }

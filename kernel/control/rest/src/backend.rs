@@ -183,16 +183,27 @@ impl Backend {
     /// Returns the served kinds of a group version and a plural; an empty text stands for all. Those of a version that an
     /// extension server answers for are left out.
     pub async fn discover(&self, api_version: &str, plural: &str) -> Result<rpc::DiscoverResponse, ApiError> {
+        Ok(self.discover_with_warning(api_version, plural).await?.0)
+    }
+
+    /// As [`Backend::discover`], with the warning about a deprecated version of the one kind that is named.
+    pub async fn discover_with_warning(
+        &self,
+        api_version: &str,
+        plural: &str,
+    ) -> Result<(rpc::DiscoverResponse, Option<String>), ApiError> {
         let request = rpc::DiscoverRequest {
             api_version: api_version.to_owned(),
             plural: plural.to_owned(),
             schemas: false,
         };
-        let mut served = self.objects().discover(request).await?.into_inner();
+        let (metadata, mut served, _) = self.objects().discover(request).await?.into_parts();
         for service in served.api_services.iter().filter(|service| service.is_extension) {
             served.kinds.retain(|kind| kind.api_version != service.api_version);
         }
-        Ok(served)
+        let warning = metadata.into_headers().remove(header::WARNING);
+        let warning = warning.map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
+        Ok((served, warning))
     }
 }
 

@@ -13,6 +13,8 @@ static BUILT_IN: LazyLock<Vec<Arc<rpc::Kind>>> = LazyLock::new(|| {
 #[derive(Clone, Debug)]
 pub struct Target {
     pub kind: Arc<rpc::Kind>,
+    /// The warning about a deprecated version.
+    pub deprecation: Option<String>,
     /// Empty for all namespaces, and for cluster-scoped kinds.
     pub namespace: String,
     /// Empty for a collection.
@@ -78,28 +80,30 @@ fn decoded(segment: &str) -> Result<String, Failure> {
     }
 }
 
-pub async fn kind_of(api: &Backend, api_version: &str, plural: &str) -> Result<Arc<rpc::Kind>, Failure> {
+/// Returns a kind, and the warning if its version is deprecated.
+pub async fn kind_of(
+    api: &Backend,
+    api_version: &str,
+    plural: &str,
+) -> Result<(Arc<rpc::Kind>, Option<String>), Failure> {
     let is_it = |kind: &rpc::Kind| kind.plural == plural && kind.api_version == api_version;
     // An extension server may have taken over the metrics.
     if let Some(kind) = BUILT_IN
         .iter()
         .find(|kind| is_it(kind) && !api_version.starts_with("metrics.k8s.io/"))
     {
-        return Ok(kind.clone());
+        return Ok((kind.clone(), None));
     }
-    let kinds = api.discover(api_version, plural).await?.kinds;
-    kinds
-        .into_iter()
-        .find(is_it)
-        .map(Arc::new)
-        .ok_or_else(Failure::no_such_path)
+    let (served, deprecation) = api.discover_with_warning(api_version, plural).await?;
+    let kind = served.kinds.into_iter().find(is_it).ok_or_else(Failure::no_such_path)?;
+    Ok((Arc::new(kind), deprecation))
 }
 
 impl Target {
     /// Finds the target of the path below a group version.
     pub async fn find(api: &Backend, api_version: &str, path: &str) -> Result<Self, Failure> {
         let segments = Segments::of(path);
-        let kind = kind_of(api, api_version, segments.plural).await?;
+        let (kind, deprecation) = kind_of(api, api_version, segments.plural).await?;
         let is_in_scope = match segments.namespace {
             Some(namespace) => kind.namespaced && !namespace.is_empty(),
             None => !kind.namespaced || segments.name.is_empty(),
@@ -113,6 +117,7 @@ impl Target {
         }
         Ok(Target {
             kind,
+            deprecation,
             namespace: decoded(segments.namespace.unwrap_or_default())?,
             name: decoded(segments.name)?,
             subresource: segments.subresource.to_owned(),

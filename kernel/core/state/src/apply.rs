@@ -14,7 +14,7 @@ pub use limits::remove_excess_creations;
 
 use crate::{
     claims::{self, Claim},
-    levels::{EVENT_GENERATION_LEVEL, MANAGED_FIELDS_LEVEL},
+    levels::{EVENT_GENERATION_LEVEL, MANAGED_FIELDS_LEVEL, RESTORED_GENERATION_LEVEL},
     merge::merge_patch,
     names,
     snapshot::Snapshot,
@@ -226,7 +226,8 @@ impl<'a> Draft<'a> {
             key = self.generated(&key, &object.metadata.generate_name)?;
         }
 
-        if !self.check_custom_kind(&key, &object)? {
+        let is_custom = self.check_custom_kind(&key, &object)?;
+        if !is_custom {
             check_kind(&key, &object)?;
         }
         if self.change(&key).now().is_some() {
@@ -239,7 +240,9 @@ impl<'a> Draft<'a> {
         object.metadata.name = key.name.to_string();
         object.metadata.namespace = key.namespace.to_string();
         object.metadata.uid = names::uid(self.seed, self.revision, self.made);
-        object.metadata.generation = 1;
+        if !is_custom || object.metadata.generation < 1 || self.level() < u64::from(RESTORED_GENERATION_LEVEL) {
+            object.metadata.generation = 1;
+        }
         object.metadata.creation_timestamp = Some(self.now);
         object.metadata.deletion_timestamp = None;
         object.metadata.deletion_grace_period_seconds = None;

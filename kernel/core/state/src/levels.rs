@@ -4,6 +4,10 @@
 /// one revision, so the replicas would diverge.
 pub const OWN_REVISIONS_LEVEL: u32 = 14;
 
+/// The feature level from which on a new custom object keeps the generation that an undo gives it. Builds below it begin at 1, so
+/// the replicas would diverge.
+pub const RESTORED_GENERATION_LEVEL: u32 = 14;
+
 /// The feature level from which objects keep `metadata.managedFields`.
 pub const MANAGED_FIELDS_LEVEL: u32 = 8;
 

@@ -100,6 +100,12 @@ fn a_compose_file_and_exceeded_limits_are_named() {
         error.ends_with("a file may have at most 10000 documents: split it"),
         "{error}"
     );
+
+    // The commands read manifests with this stack. That of a test's thread is too small without optimisation.
+    let reader = std::thread::Builder::new().stack_size(8 << 20);
+    let reading = reader.spawn(|| wrong(&format!("{}a", "- ".repeat(101))));
+    let error = reading.unwrap().join().unwrap();
+    assert!(error.ends_with("nested at most 100 deep"), "{error}");
 }
 
 #[test]

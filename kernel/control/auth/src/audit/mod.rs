@@ -14,7 +14,7 @@ use crate::{pki::Identity, random_id::random_id};
 use bodies::{Bodies, Body};
 use bytes::Bytes;
 use event::AuditEvent;
-use sampan_api::{rbac::Action, rpc};
+use sampan_api::{Reason, rbac::Action, rpc};
 use serde_json::{Value, json};
 use std::{cell::RefCell, collections::BTreeMap, future::Future, net::IpAddr};
 use tonic::Code;
@@ -190,6 +190,8 @@ pub struct Recording<'a> {
     log: &'a AuditLog,
     pub call: Call,
     pub code: Code,
+    /// The reason of a failure. Some reasons share a gRPC code, but not one of HTTP.
+    pub reason: Option<Reason>,
     notes: Notes,
 }
 
@@ -199,6 +201,7 @@ impl<'a> Recording<'a> {
             log,
             call,
             code: Code::Cancelled,
+            reason: None,
             notes: Notes::default(),
         }
     }
@@ -259,7 +262,7 @@ impl<'a> Recording<'a> {
             "requestURI": cut(&call.path), "verb": verb,
             "user": call.user.as_ref().map_or_else(|| json!({}), Identity::user_info),
             "sourceIPs": call.source.as_slice(), "userAgent": cut(&call.user_agent),
-            "responseStatus": {"metadata": {}, "code": http_code(self.code)},
+            "responseStatus": {"metadata": {}, "code": http_code(self.code, self.reason)},
             "requestReceivedTimestamp": format!("{:.6}", call.received),
             "stageTimestamp": format!("{:.6}", jiff::Timestamp::now()),
         });
@@ -314,9 +317,11 @@ impl Drop for Recording<'_> {
     }
 }
 
-fn http_code(code: Code) -> u16 {
+fn http_code(code: Code, reason: Option<Reason>) -> u16 {
     match code {
         Code::Ok => 200,
+        _ if reason == Some(Reason::Invalid) => 422,
+        _ if reason == Some(Reason::TooLarge) => 413,
         Code::InvalidArgument => 400,
         Code::Unauthenticated => 401,
         Code::PermissionDenied => 403,

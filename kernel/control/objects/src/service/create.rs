@@ -71,6 +71,7 @@ impl Writer {
             custom,
             mut document,
             mut warnings,
+            restores,
         } = manifest;
         let strategy = strategy_of(&key.resource);
         let hooks = hooks::of(&key.resource);
@@ -96,6 +97,9 @@ impl Writer {
                 initialize(&key, &mut next, &state, self.replica.now_millis());
             }
             let mut object = next.into_object();
+            if let (Some(custom), Some(deleted)) = (&custom, &restores) {
+                sampan_custom::objects::succeed(custom, deleted, &mut object)?;
+            }
             let further = hooks.further_writes(&*self.plugins, &key, None, &object).await?;
 
             if dry_run {

@@ -7,7 +7,7 @@ use sampan_api::{Object, rpc::FieldValidation};
 use sampan_auth::{authorization::Verb, pki::Identity};
 
 impl Writer {
-    /// Creates an object.
+    /// Creates an object. A custom one also keeps its status, and goes on from its generation.
     ///
     /// # Errors
     /// As the call `Create`.
@@ -20,6 +20,7 @@ impl Writer {
 
             manifest.prepare_creation();
             manifest.document.metadata.managed_fields = object.metadata.managed_fields.clone();
+            manifest.restores = manifest.custom.is_some().then(|| Box::new(object.clone()));
             self.create_object(who, manifest, false).await
         };
         offload(object.weight(), create.boxed()).boxed()

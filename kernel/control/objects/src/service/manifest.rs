@@ -13,6 +13,8 @@ pub struct Manifest {
     pub document: Document,
     /// Warnings for the user.
     pub warnings: Vec<String>,
+    /// The deleted custom object that an undo brings back with this manifest.
+    pub restores: Option<Box<Object>>,
 }
 
 impl Manifest {
@@ -32,6 +34,7 @@ impl Manifest {
             custom,
             document,
             warnings,
+            restores: None,
         })
     }
 

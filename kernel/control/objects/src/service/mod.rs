@@ -272,7 +272,9 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn discover(&self, request: Request<rpc::DiscoverRequest>) -> RpcResult<rpc::DiscoverResponse> {
         let who = caller(&request)?;
-        answer(self.discovery.discover(&who, request.get_ref()))
+        let mut response = answer(self.discovery.discover(&who, request.get_ref()))?;
+        *response.metadata_mut() = self.discovery.metadata(request.get_ref());
+        Ok(response)
     }
 
     async fn authorize(&self, request: Request<rpc::AuthorizeRequest>) -> RpcResult<rpc::AuthorizeResponse> {

@@ -69,6 +69,7 @@ impl Writer {
             custom,
             document,
             warnings,
+            ..
         } = manifest;
         let object = document.to_object();
         let mut apply = Apply {

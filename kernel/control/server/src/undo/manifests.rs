@@ -101,12 +101,13 @@ pub fn finish_job(key: &Key, old: &Object, live: &Object) -> Option<Plan> {
 pub fn of(key: &Key, old: &Object, state: &Snapshot) -> (Object, String) {
     let mut object = old.clone();
     let meta = &mut object.metadata;
-    (meta.resource_version, meta.generation, meta.creation_timestamp) = (0, 0, None);
+    (meta.resource_version, meta.creation_timestamp) = (0, None);
     meta.uid.clear();
     meta.owner_references.clear();
     meta.finalizers
         .retain(|name| name != "orphan" && name != "foregroundDeletion");
     if !object.is_custom() {
+        object.metadata.generation = 0;
         object.fields.remove("status");
     }
 

@@ -85,8 +85,13 @@ pub fn root(key: &Key, deleted: &BTreeSet<Key>, real: &Snapshot) -> Option<Key> 
     std::iter::successors(up(key), up).take(MAX_DEPTH).last()
 }
 
-pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) -> Vec<Finding> {
+/// `on_data` are the effects on volumes. Those that name the cause of a deletion stand in one line with it.
+pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, on_data: &[Finding], state: &Snapshot) -> Vec<Finding> {
     let real = &run.trace.base;
+    let causes = on_data
+        .iter()
+        .filter_map(|effect| Some((&effect.key, effect.mentions.first()?)));
+    let named_causes = BTreeSet::from_iter(causes);
     let mut effects = Vec::new();
     // The effects on workloads tell of the pods, and those on Services of their slices.
     for key in deleted
@@ -107,6 +112,7 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
 
         let root = root(key, deleted, real);
         let what = match (&root, origin) {
+            (Some(root), _) if named_causes.contains(&(key, root)) => "deleted".to_owned(),
             (Some(root), _) => format!("deleted, with {}", named(root)),
             (None, Some(origin)) if !origin.plugin.is_empty() => format!("deleted by the plugin {}", origin.plugin),
             (None, None) => "deleted later, with its owner".to_owned(),

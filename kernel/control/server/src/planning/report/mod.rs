@@ -32,8 +32,9 @@ impl Findings {
         let (mut effects, mut workloads) = pods::effects(run, &deleted, &state);
         effects.extend(jobs::effects(run, &state));
         effects.extend(services::effects(&run.trace, &state));
-        effects.extend(deletions::effects(run, &deleted, &state));
-        effects.extend(volumes::effects(run, &deleted, &state));
+        let on_data = volumes::effects(run, &deleted, &state);
+        effects.extend(deletions::effects(run, &deleted, &on_data, &state));
+        effects.extend(on_data);
         effects.extend(settings::effects(&run.trace, &state));
         effects.extend(servers::effects(run, &mut workloads));
         effects.extend(failures(run, &state));
