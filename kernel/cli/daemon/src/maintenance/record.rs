@@ -10,7 +10,7 @@ use std::{
 };
 
 /// So many records stay, so that their steps are not repeated if the servers lose their latest state.
-const KEPT: usize = 32;
+const MAX_RECORDS: usize = 32;
 
 const TASK: &str = "task.json";
 const STAGE: &str = "stage.json";
@@ -59,7 +59,9 @@ impl Records {
     pub fn prune(&self) -> Result<()> {
         let mut all = self.all()?;
         all.sort_by_cached_key(|record| record.file(TASK).metadata().and_then(|file| file.modified()).ok());
-        for (_, record) in (all.iter().rev().enumerate()).filter(|(age, record)| *age >= KEPT || !record.exists()) {
+        for (_, record) in
+            (all.iter().rev().enumerate()).filter(|(age, record)| *age >= MAX_RECORDS || !record.exists())
+        {
             fs::remove_dir_all(&record.0).with_context(|| format!("cannot remove {}", record.0.display()))?;
         }
         Ok(())

@@ -10,6 +10,7 @@ pub mod enroll;
 pub mod join;
 pub mod leadership;
 pub mod pod_range;
+pub mod progress;
 pub mod refusing_listener;
 pub mod removal;
 pub mod returning;
@@ -35,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 pub const FIRST_MEMBER: u64 = 1;
 
 /// A learner at most this many entries behind becomes a voter: it receives them within a moment.
-pub const CAUGHT_UP: u64 = 200;
+const CAUGHT_UP: u64 = 200;
 
 /// Delay between two steps while a server joins.
 const JOIN_DELAY: Duration = Duration::from_millis(10);

@@ -426,7 +426,8 @@ fn start_policies(
 ) -> (Arc<ControllerApi>, Policies) {
     let declared = &config.builtin_plugins;
     let controllers = ControllerApi::new(config.event_ttl, config.pod_gc, declared);
-    let controllers = Arc::new(controllers.with_replica(replica.clone()));
+    let controllers =
+        Arc::new(controllers.with_server_progress(Arc::new(crate::membership::progress::of(replica.clone()))));
     let policies = Policies::start(replica, engine, declared, events, controllers.clone());
     (controllers, policies)
 }

@@ -1,7 +1,6 @@
 //! The server's part in the reads and plans of controllers and schedulers: documents that are not stored, validation, and admission.
 mod discovery;
 mod pages;
-mod server_progress;
 mod settings;
 mod tls_secrets;
 
@@ -29,7 +28,6 @@ use sampan_auth::{
 };
 use sampan_objects::{admit_controller_plan, applying};
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
-use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{
@@ -59,8 +57,10 @@ pub struct ControllerApi {
     /// Set in a fork, whose thread makes each review itself, and gives it up when this future ends.
     gives_up: Option<GiveUp>,
     /// A fork has none.
-    replica: Option<ReplicaHandle>,
+    server_progress: Option<ServerProgress>,
 }
+
+pub type ServerProgress = Arc<dyn Fn(&Snapshot) -> Object + Send + Sync>;
 
 pub type GiveUp = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
@@ -74,14 +74,14 @@ impl ControllerApi {
             slot_grants: controllers.map(|builtin| (builtin.slot, builtin.slot_grants)).collect(),
             reviewer: OnceLock::new(),
             gives_up: None,
-            replica: None,
+            server_progress: None,
         }
     }
 
     /// Lets controllers read the progress of the servers.
-    pub fn with_replica(self, replica: ReplicaHandle) -> Self {
+    pub fn with_server_progress(self, document: ServerProgress) -> Self {
         ControllerApi {
-            replica: Some(replica),
+            server_progress: Some(document),
             ..self
         }
     }
@@ -95,7 +95,7 @@ impl ControllerApi {
             slot_grants: self.slot_grants.clone(),
             reviewer: OnceLock::new(),
             gives_up: Some(gives_up),
-            replica: None,
+            server_progress: None,
         }
     }
 
@@ -126,7 +126,7 @@ impl ControllerApi {
             slot_grants: BTreeMap::new(),
             reviewer: OnceLock::from(None),
             gives_up: None,
-            replica: None,
+            server_progress: None,
         })
     }
 }
@@ -163,12 +163,11 @@ impl ControlPlane for ControllerApi {
         let samples = self.samples.snapshot();
         let answers = self.trials.documents();
         let own_settings = self.settings.clone();
-        let replica = self.replica.clone();
+        let server_progress = self.server_progress.clone();
         let progress = OnceLock::new();
         Box::new(move |key, state| {
-            if let Some(replica) = replica.as_ref().filter(|_| &*key.resource == SERVER_PROGRESS) {
-                let document = || Arc::new(server_progress::document(&peers::members(state), &replica.status()));
-                return Some(progress.get_or_init(document).clone());
+            if let Some(document) = server_progress.as_ref().filter(|_| &*key.resource == SERVER_PROGRESS) {
+                return Some(progress.get_or_init(|| Arc::new(document(state))).clone());
             }
             discovery::document(key, state)
                 .or_else(|| samples.get(key).cloned())

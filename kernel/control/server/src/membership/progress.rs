@@ -1,9 +1,17 @@
-//! What the leader knows about the other servers, as a document for controllers. It changes with each entry, so it is not stored.
-use crate::membership::CAUGHT_UP;
+//! Tells controllers which servers follow the leader. That can change with each entry, so the document is not stored.
+use super::CAUGHT_UP;
 use sampan_api::Object;
-use sampan_replica::{ReplicaStatus, peers::Peer};
+use sampan_replica::{
+    ReplicaHandle, ReplicaStatus,
+    peers::{Peer, members},
+};
+use sampan_state::Snapshot;
 
-pub fn document(members: &[Peer], status: &ReplicaStatus) -> Object {
+pub fn of(replica: ReplicaHandle) -> impl Fn(&Snapshot) -> Object + Send + Sync {
+    move |state| document(&members(state), &replica.status())
+}
+
+fn document(members: &[Peer], status: &ReplicaStatus) -> Object {
     let follows = |id: u64| {
         let mut progress = status.progress.iter().filter(|progress| progress.member == id);
         status.serving.contains(&id) && progress.any(|progress| progress.matched + CAUGHT_UP >= status.last_index)
