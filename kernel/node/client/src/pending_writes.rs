@@ -30,6 +30,8 @@ pub(super) struct Report {
     pub uid: String,
     pub status: Option<Box<Object>>,
     pub is_deleted: bool,
+    /// The warning about a refusal, which is true only if the pod still exists.
+    pub warning: Option<NodeEvent>,
 }
 
 impl PendingWrite {
@@ -170,17 +172,41 @@ impl PendingWrites {
 
     /// Reports a refusal, and returns the place of the refused writes about its pod.
     fn refuse(&mut self, key: Key, uid: String, what: &str, error: &ApiError) -> &mut Report {
-        tracing::warn!(%key, %error, "the control plane has refused the {what} of a pod: trying again");
         let about = ObjectReference::pod(&key.namespace, &key.name, &uid);
         let message = format!("The node's write of the pod's {what} was refused, and is tried again: {error}");
-        self.add_event(NodeEvent::warning(about, "FailedReport", message));
+        let mut warning = Some(NodeEvent::warning(about, "FailedReport", message));
+        // A write is also forbidden if a pod of another node has taken the name, so that warning waits until the pod is read.
+        if error.reason != Reason::Forbidden {
+            self.warn(&key, warning.take());
+        }
 
-        self.refused.entry(uid.clone()).or_insert(Report {
+        let report = self.refused.entry(uid.clone()).or_insert(Report {
             key,
             uid,
             status: None,
             is_deleted: false,
-        })
+            warning: None,
+        });
+        report.warning = warning.or(report.warning.take());
+        report
+    }
+
+    fn warn(&mut self, key: &Key, warning: Option<NodeEvent>) {
+        if let Some(warning) = warning {
+            tracing::warn!(%key, "{}", warning.message);
+            self.add_event(warning);
+        }
+    }
+
+    /// Queues the writes of a report again.
+    pub(super) fn add_report(&mut self, report: Report) {
+        self.warn(&report.key, report.warning);
+        if let Some(status) = report.status {
+            self.add_status(report.key.clone(), status);
+        }
+        if report.is_deleted {
+            self.add_deletion(report.key, report.uid);
+        }
     }
 
     pub(super) fn has_refused(&self) -> bool {
@@ -285,6 +311,25 @@ mod tests {
         refused.sort_by(|one, other| one.uid.cmp(&other.uid));
         let kept = Vec::from_iter(refused.into_iter().map(|report| (report.status, report.is_deleted)));
         assert_eq!(kept, [(Some(status("u1", "old")), false), (None, true)]);
+    }
+
+    #[test]
+    fn a_forbidden_write_causes_a_warning_only_if_its_pod_still_exists() {
+        let (mut pending, mut correlator) = (PendingWrites::default(), EventCorrelator::new("n1", 7));
+        let deletion = || PendingWrite::Deletion(pod_key("db-0"), "u1".into());
+        pending.rejected(deletion(), &ApiError::new(Reason::Forbidden, "no"), &mut correlator);
+        assert!(pending.is_empty(), "the name may be that of another node's pod");
+
+        let report = pending.take_refused().remove(0);
+        pending.add_report(report);
+        let batch = pending.take_batch();
+        assert!(matches!(
+            batch[..],
+            [PendingWrite::Deletion(..), PendingWrite::Event(_)]
+        ));
+
+        pending.rejected(deletion(), &ApiError::internal("no"), &mut correlator);
+        assert!(matches!(pending.take_batch()[..], [PendingWrite::Event(_)]));
     }
 
     #[test]

@@ -220,6 +220,7 @@ impl BatchWriterTask {
                         uid: status.metadata.uid.clone(),
                         status: Some(status),
                         is_deleted: false,
+                        warning: None,
                     });
                 }
                 (PendingWrite::Deletion(_, uid), Ok(_)) => self.own.forget(&uid),
@@ -258,14 +259,12 @@ impl BatchWriterTask {
                 // The pod was deleted, or replaced by another of the same name, which may be another node's.
                 Ok(_) => continue,
                 Err(error) if error.reason == Reason::Forbidden => continue,
-                Err(_) => has_answered = false,
+                Err(_) => {
+                    has_answered = false;
+                    report.warning = None;
+                }
             }
-            if let Some(status) = report.status {
-                self.pending.add_status(report.key.clone(), status);
-            }
-            if report.is_deleted {
-                self.pending.add_deletion(report.key, report.uid);
-            }
+            self.pending.add_report(report);
         }
         has_answered
     }
