@@ -449,6 +449,15 @@ fn a_backup_is_overdue_from_the_time_that_its_schedule_names() {
 }
 
 #[test]
+fn a_new_backup_schedule_leaves_its_controller_time_to_load() {
+    let schedule = json!({"apiVersion": backup_model::API_VERSION, "kind": "BackupSchedule",
+        "metadata": {"name": "nightly", "namespace": "shop", "creationTimestamp": "2026-03-01T12:00:00Z"}});
+    let facts = Facts::of_custom(&schedule);
+    assert!(facts.problem.is_none());
+    assert!(matches!(facts.detail, super::facts::Detail::Deadline(due) if due.since == "2026-03-01T12:02:00Z"));
+}
+
+#[test]
 fn a_cron_job_whose_runs_wait_for_a_hung_job_names_it() {
     let cron = |is_overdue: bool, active: &str, suspend: bool| {
         let job = json!({"name": "web-1", "creationTimestamp": LONG_AGO, "missedRuns": 12, "isOverdue": is_overdue});

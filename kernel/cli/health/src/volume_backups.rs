@@ -3,9 +3,13 @@ use super::Problem;
 use backup_model::views::{BackupScheduleStatus, VolumeRestoreStatus};
 use sampan_api::{
     storage::{NO_DATA, NODE_LABEL},
+    time::Timestamp,
     views::PersistentVolume,
 };
 use sampan_manifests::doc::AnyObject;
+
+/// The time that the controller has for a new schedule. With the first schedule, it has yet to be loaded.
+const TAKEN_UP_WITHIN_MS: u64 = 120_000;
 
 /// Returns the failure that the controller reports for a BackupSchedule, a BackupRepository or a VolumeRestore.
 ///
@@ -27,7 +31,7 @@ pub fn failure(object: AnyObject<'_>) -> Option<Problem> {
 
 /// Returns the problem that a BackupSchedule has from the time in its `since`. That needs no controller, which may be the cause.
 ///
-/// - Problem of storage: A backup is due and missing, or no controller has taken up its schedule (`BackupOverdue`).
+/// - Problem of storage: A backup is due and missing, or no controller has taken up its schedule for two minutes (`BackupOverdue`).
 pub fn overdue(object: AnyObject<'_>) -> Option<Problem> {
     if object.api_version() != backup_model::API_VERSION || object.kind() != "BackupSchedule" {
         return None;
@@ -40,17 +44,19 @@ pub fn overdue(object: AnyObject<'_>) -> Option<Problem> {
     let (message, since) = if !status.is_set() {
         let message =
             format!("no controller has taken up the schedule: run `sampan volume backup now {name} -n {namespace}`");
-        (message, object.created())
+        let created: Timestamp = object.created().parse().ok()?;
+        let due = Timestamp::from_millis(created.as_millis() + TAKEN_UP_WITHIN_MS);
+        (message, due.to_string())
     } else if overdue.is_set() {
         let message = format!(
             "the claim {} lacks a backup that is due: see `sampan get volumebackups -n {namespace}` and `sampan plugin describe volume-backup`",
             overdue.claim_name()
         );
-        (message, overdue.time())
+        (message, overdue.time().to_owned())
     } else {
         return None;
     };
-    Some(Problem::new(super::Severity::Wrong, "BackupOverdue", &message, since))
+    Some(Problem::new(super::Severity::Wrong, "BackupOverdue", &message, &since))
 }
 
 /// The volume of a claim, with its data on one node.
