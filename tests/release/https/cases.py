@@ -22,7 +22,8 @@ async def first(site: Site) -> None:
     """A challenge passes all restrictions, nothing else does, and a host that cannot work costs no order."""
     sampan = site.cluster.sampan
     refusal = await site.printed("acme", "enable", "--email=admin@shop.test", f"--directory={DIRECTORY}")
-    expect("cannot register" in refusal, refusal)
+    expect("cannot register" in refusal and "--ca-file" in refusal, refusal)
+    await site.until_printed("status", "RegistrationFailed")
     await site.enable()
 
     await sampan("create", "secret", "generic", "users", "--from-literal=auth=anna:x")

@@ -3,7 +3,7 @@ use super::{
     facts::{Facts, Reference},
     restrictions,
 };
-use sampan_api::{definition, ingress_references::INGRESSES, kinds, plugin, rpc};
+use sampan_api::{acme, definition, ingress_references::INGRESSES, kinds, plugin, rpc};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ const RESOURCES: &[&str] = &[
     "nodes", "namespaces", plugin::RESOURCE, CLUSTERS, "members.sampan.dev", "maintenances.sampan.dev",
     "pods", "deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps", "daemonsets.apps",
     "jobs.batch", CRON_JOBS, "horizontalpodautoscalers.autoscaling",
-    "services", SLICES, INGRESSES,
+    "services", SLICES, INGRESSES, acme::CONFIGURATIONS,
     "persistentvolumeclaims", "persistentvolumes", CLASSES, "volumeattachments.storage.k8s.io",
     "volumesnapshots.snapshot.storage.k8s.io",
     "apiservices.apiregistration.k8s.io", definition::RESOURCE,

@@ -8,7 +8,7 @@ use super::{
     inventory::{CLASSES, CRON_JOBS, Inventory, SLICES},
     status::BLOCKED_BY_JOB,
     versions::OUTDATED,
-    warnings::Warnings,
+    warnings::{EXPIRY, Warnings},
 };
 use sampan_printers::{Moment, age};
 use std::collections::{BTreeSet, HashMap};
@@ -79,19 +79,27 @@ impl<'a> Relations<'a> {
         }
     }
 
-    /// Returns an object's most important problem.
+    /// Returns an object's most important problem. Those of its certificates follow in the message.
     ///
     /// - Problem of the network: An Ingress or a Gateway gets no certificate by ACME for a host (`CertificateRefused`,
     ///   `CertificateFailed`), or keeps an old one (`CertificateRenewalFailed`).
     pub fn problem(&self, facts: &Facts) -> Option<Problem> {
         let found = self.own_problem(facts);
-        // A Secret that is missing, or a certificate that is old, is only the effect.
+        // A Secret that is missing, or a certificate without the host, is only the effect.
         let is_explained = found.as_ref().is_none_or(|found| {
-            let is_of_certificate = found.reason == "SecretMissing" || found.reason.starts_with("Certificate");
-            is_of_certificate || found.reason == "InvalidCertificateRef" || found.severity != Severity::Wrong
+            let is_of_certificate = found.reason.starts_with("Certificate") && !found.reason.starts_with(EXPIRY);
+            let is_missing = ["SecretMissing", "InvalidCertificateRef"].contains(&found.reason.as_str());
+            is_of_certificate || is_missing || found.severity != Severity::Wrong
         });
-        let cause = self.warnings.of_acme(&facts.uid).filter(|_| is_explained);
-        cause.cloned().or(found)
+        let cause = self.warnings.of_acme(&facts.uid);
+        let mut problem = cause.filter(|_| is_explained).cloned().or(found)?;
+
+        for other in cause.into_iter().chain(self.warnings.of_expiry(&facts.uid)) {
+            if other.reason != problem.reason {
+                problem.message += &format!("; {}: {}", other.reason, other.message);
+            }
+        }
+        Some(problem)
     }
 
     fn own_problem(&self, facts: &Facts) -> Option<Problem> {

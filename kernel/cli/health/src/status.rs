@@ -11,7 +11,7 @@ use super::{Problem, Severity, TERMINATING, restrictions, versions};
 use sampan_api::{
     plugin::ROLLED_BACK,
     views::{
-        AuthorityRotation, Cluster, Event, Maintenance, MaintenanceStatus, Member, PersistentVolume,
+        AcmeConfiguration, AuthorityRotation, Cluster, Event, Maintenance, MaintenanceStatus, Member, PersistentVolume,
         PersistentVolumeClaim, Plugin, Service, ServiceSpec, VolumeAttachment, VolumeError, VolumeSnapshot,
         VolumeSnapshotError,
     },
@@ -57,6 +57,7 @@ fn of_kind(doc: &Doc) -> Option<Problem> {
         "APIService" => Problem::with_status(doc, &["Available"], "False"),
         "CustomResourceDefinition" => Problem::with_status(doc, &["NamesAccepted", "Established"], "False"),
         "Plugin" => plugin(doc),
+        "AcmeConfiguration" => acme_account(doc),
         "Cluster" => rotation(Cluster::new(value)),
         "Maintenance" => maintenance(Maintenance::new(value)),
         "Member" => member(Member::new(value)),
@@ -158,6 +159,12 @@ fn service(doc: &Doc) -> Option<Problem> {
     let is_balancer = service.spec().type_() == ServiceSpec::TYPE_LOAD_BALANCER;
     let waits = is_balancer && service.status().load_balancer().ingress().is_empty();
     waits.then(|| pending(doc, "the load balancer has no address"))
+}
+
+/// - Problem of the network: ACME is enabled, but the cluster cannot register at the authority (`RegistrationFailed`).
+fn acme_account(doc: &Doc) -> Option<Problem> {
+    let message = AcmeConfiguration::new(&doc.value).status().message();
+    (!message.is_empty()).then(|| Problem::wrong("RegistrationFailed", message))
 }
 
 /// - Problem of storage: The volume of a claim is `Lost`, cannot be expanded, or cannot be modified (`Infeasible`).

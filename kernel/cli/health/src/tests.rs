@@ -210,6 +210,26 @@ fn the_cause_of_a_missing_certificate_goes_before_its_effect() {
 }
 
 #[test]
+fn a_missing_service_hides_no_problem_of_a_certificate() {
+    let ingress = (
+        "ing",
+        json!({"spec": {"defaultBackend": {"service": {"name": "gone"}}}}),
+    );
+    for reason in ["CertificateFailed", "CertificateExpiring"] {
+        let text = format!("ServiceMissing: Service \"gone\" not found; {reason}: why");
+        finds(&[ingress.clone(), event("Warning", "ing", reason)], &text);
+        finds(&[("ing", json!({})), event("Warning", "ing", reason)], reason);
+    }
+}
+
+#[test]
+fn an_acme_account_that_cannot_be_registered_is_a_problem() {
+    let failed = json!({"status": {"message": "why"}});
+    finds(&[("acmeconfigurations", failed)], "RegistrationFailed: why");
+    finds(&[("acmeconfigurations", json!({}))], "");
+}
+
+#[test]
 fn a_claim_may_wait_only_for_its_first_pod() {
     let claim = || {
         (

@@ -19,6 +19,9 @@ const NO_CAUSES: [&str; 7] = [
     "SchedulerLimit",
 ];
 
+/// The beginning of `CertificateExpiring` and `CertificateExpired`.
+pub const EXPIRY: &str = "CertificateExpir";
+
 /// The beginnings of the warnings about probes that restart their container.
 const FATAL_PROBES: [&str; 2] = ["Liveness probe failed", "Startup probe failed"];
 
@@ -30,6 +33,7 @@ pub struct Warnings<'a> {
     fatal_probes: HashMap<&'a str, &'a Problem>,
     /// The latest about a certificate by ACME, each with its revision.
     of_acme: HashMap<&'a str, (u64, &'a Problem)>,
+    of_expiry: HashMap<&'a str, &'a Problem>,
 }
 
 impl<'a> Warnings<'a> {
@@ -60,6 +64,9 @@ impl<'a> Warnings<'a> {
             if is_of_acme && !is_resolved && found.of_acme.get(uid).is_none_or(|(latest, _)| *latest < revision) {
                 found.of_acme.insert(uid, (revision, warning));
             }
+            if warning.reason.starts_with(EXPIRY) && !is_resolved {
+                found.of_expiry.insert(uid, warning);
+            }
         }
         found
     }
@@ -72,6 +79,11 @@ impl<'a> Warnings<'a> {
     /// Returns why an Ingress or a Gateway gets no certificate by ACME.
     pub fn of_acme(&self, uid: &str) -> Option<&'a Problem> {
         self.of_acme.get(uid).map(|(_, warning)| *warning)
+    }
+
+    /// Returns a warning about the end of an object's certificate.
+    pub fn of_expiry(&self, uid: &str) -> Option<&'a Problem> {
+        self.of_expiry.get(uid).copied()
     }
 
     /// Returns the latest failure of a probe that restarts a container of the pod.

@@ -2,7 +2,7 @@
 //!
 //! Keeps the invariants A2 and A3 of `docs/internals/acme.md`.
 use crate::{
-    record::{Content, Hosts, Record},
+    record::{Content, History, Hosts, Record},
     references::{Reference, References},
 };
 use network_annotations::{hosts, ingress::is_host_name};
@@ -30,6 +30,8 @@ views::declare! {
 pub struct Demand {
     pub hosts: Hosts,
     pub referrers: BTreeSet<Key>,
+    /// The objects that name each host.
+    pub referrers_of: BTreeMap<String, BTreeSet<Key>>,
     /// The Gateways whose listeners answer its challenges.
     pub gateways: BTreeSet<String>,
     /// For each object, why one of its hosts is left out.
@@ -99,7 +101,11 @@ impl Demand {
                         "Secret \"{secret}\" gets no certificate for {host}: {why}"
                     )))
                 }
-                None => drop(self.hosts.insert(host.clone())),
+                None => {
+                    self.hosts.insert(host.clone());
+                    let referrers = self.referrers_of.entry(host.clone()).or_default();
+                    referrers.insert(reference.referrer.clone());
+                }
             }
         }
 
@@ -184,7 +190,8 @@ impl Owners<'_> {
         let prefix = format!("{namespace}.");
         let all = Selection::of(sampan_api::acme::CERTIFICATES);
         let own = self.state.list(&all).filter(|(key, _)| key.name.starts_with(&prefix));
-        let mut issued = own.filter_map(|(_, object)| object.typed::<Record>().ok()?.issued);
+        let records = own.filter_map(|(_, object)| object.typed::<Record>().ok());
+        let mut issued = records.flat_map(|record| History::of(&record.secret(), self.state).0);
         issued.any(|one| one.hosts.contains(host))
     }
 }

@@ -1,12 +1,15 @@
 //! Why an attempt has failed, and when the next one is due.
 use jiff::Timestamp;
 use sampan_api::ApiError;
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// A cause is cut at this length, since the authority chooses a part of it. Bytes.
 const MAX_MESSAGE: usize = 1024;
+
+/// For each host that has failed, why.
+pub type Causes = BTreeMap<String, String>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -20,6 +23,9 @@ pub enum Failure {
          cluster cannot reach its own public address, run `sampan acme enable --self-check=false`"
     )]
     Unreached(String, IpAddr),
+    /// Some hosts have failed the self-check, or else the authority's validation.
+    #[error("{}", Vec::from_iter(causes.values().cloned()).join(". "))]
+    Unproven { causes: Causes, is_refused: bool },
     /// The cluster keeps a limit by itself.
     #[error("it waits until {until} to keep {limit}")]
     Limited { limit: &'static str, until: Timestamp },
@@ -55,12 +61,8 @@ impl Failure {
 
     /// Returns the time of the next attempt, after this many have failed in a row.
     pub fn retry_at(&self, attempts: u32, now: Timestamp) -> Timestamp {
-        let (first, longest) = match self {
-            Failure::Refused(_) | Failure::Limited { .. } => (MINUTE, 60 * MINUTE),
-            _ => (Duration::from_secs(2), 5 * MINUTE),
-        };
-        let doubled = first.saturating_mul(2_u32.saturating_pow(attempts.saturating_sub(1)));
-        let next = now + doubled.min(longest);
+        let is_costly = matches!(self, Failure::Refused(_) | Failure::Limited { .. });
+        let next = now + Self::backoff(attempts, is_costly);
 
         match self {
             Failure::Limited { until, .. } if attempts <= 1 => *until,
@@ -69,8 +71,22 @@ impl Failure {
         }
     }
 
+    /// Returns the wait after this many attempts, which is longer if they count against limits.
+    pub fn backoff(attempts: u32, is_costly: bool) -> Duration {
+        let (first, longest) = if is_costly {
+            (MINUTE, 60 * MINUTE)
+        } else {
+            (Duration::from_secs(2), 5 * MINUTE)
+        };
+        let doubled = first.saturating_mul(2_u32.saturating_pow(attempts.saturating_sub(1)));
+        doubled.min(longest)
+    }
+
     /// Returns whether a later attempt needs a new order.
     pub fn ends_order(&self) -> bool {
-        matches!(self, Failure::Refused(_) | Failure::AccountLost)
+        matches!(
+            self,
+            Failure::Refused(_) | Failure::AccountLost | Failure::Unproven { is_refused: true, .. }
+        )
     }
 }

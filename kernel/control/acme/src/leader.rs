@@ -70,6 +70,7 @@ async fn lead(
     events: &EventRecorder,
     warnings: &Mutex<Warnings>,
 ) -> Result<Infallible, ApiError> {
+    warnings.lock().repeat_all();
     loop {
         replica.barrier().await?;
         let state = replica.snapshot();
@@ -245,6 +246,7 @@ impl Leader {
             self.spawn(async move {
                 match task {
                     Task::Order(job) => tasks.order(&secret, &job, &referrers).await?,
+                    Task::Check { hosts, gateways } => tasks.check(&secret, &hosts, &gateways).await?,
                     Task::Ask(issued) => tasks.ask(&secret, &issued).await?,
                 }
                 Ok(Ended::Certificate(secret))

@@ -5,6 +5,8 @@
 //! | module | decides |
 //! |---|---|
 //! | `references`, `demand` | which Secrets get a certificate, and for which hosts |
+//! | `record` | whether a Secret has a certificate of the cluster |
+//! | `unproven` | which hosts an order leaves out |
 //! | `step` | when a certificate is ordered or renewed |
 //! | `limits` | whether the authority's limits allow an order |
 //! | `progress` | what each step of an order writes |
@@ -21,6 +23,7 @@ mod order;
 mod progress;
 mod record;
 mod references;
+mod responder;
 mod review;
 mod self_check;
 mod settings;
@@ -32,6 +35,7 @@ mod term;
 mod tests;
 mod transport;
 mod turns;
+mod unproven;
 mod warnings;
 
 pub use leader::run;

@@ -4,12 +4,11 @@
 //! Keeps the invariant A5 of `docs/internals/acme.md`.
 use crate::{
     authority::{self, Authority},
-    failure::Failure,
+    failure::{Causes, Failure},
     progress::{self, Order},
-    record::{self, Issued, full_name},
+    record::{self, Hosts, Issued},
+    responder::Responder,
     review::Job,
-    self_check,
-    settings::Settings,
     step,
     term::Term,
 };
@@ -18,14 +17,10 @@ use instant_acme::{
     OrderStatus,
 };
 use rustls_pki_types::CertificateDer;
-use sampan_api::{ApiError, Key, rpc::AcmeChallenge};
+use sampan_api::{ApiError, Key};
 use sampan_tls::{Certificate, KeyPair};
 use std::time::Duration;
 use tokio::time::sleep;
-
-/// The time that the other nodes get to learn a challenge: after one has answered it, and without a self-check.
-const SPREAD: Duration = Duration::from_millis(250);
-const UNCHECKED_SPREAD: Duration = Duration::from_secs(2);
 
 /// The first and the longest interval at which an order is read, unless the authority names one.
 const FIRST_POLL: Duration = Duration::from_millis(200);
@@ -39,15 +34,15 @@ const MAX_TOKEN: usize = 256;
 
 pub struct Attempt<'a> {
     pub term: &'a Term,
-    pub settings: &'a Settings,
     pub secret: &'a Key,
     pub job: &'a Job,
+    pub responder: Responder<'a>,
 }
 
 impl Attempt<'_> {
     /// Returns the certificate that it has written to the Secret.
     pub async fn run(&self) -> Result<Issued, Failure> {
-        let authority = Authority::new(self.term, self.settings).await?;
+        let authority = Authority::new(self.term, self.responder.settings).await?;
         let stored = Order::of(self.secret, &self.term.replica.snapshot());
         let (order, mut placed) = match stored.and_then(|order| Some((order.url.clone()?, order))) {
             Some((url, order)) => {
@@ -59,9 +54,9 @@ impl Attempt<'_> {
 
         let cert_pem = self.advance(&order, &mut placed, &authority).await?;
         let issued = self.describe(&order, &cert_pem)?;
-        let written = self
-            .term
-            .commit(|state, now| progress::complete(&order, &cert_pem, issued.clone(), state, now));
+        let written = self.term.commit(|state, now| {
+            progress::complete(&order, &cert_pem, issued.clone(), self.responder.settings, state, now)
+        });
         written.await.map(|()| issued.clone())
     }
 
@@ -69,13 +64,7 @@ impl Attempt<'_> {
         let request = &self.job.request;
         progress::check(self.secret, request, &self.term.replica.snapshot(), self.term.now())?;
 
-        // The answer is not part of the request, so a server that echoes its requests does not pass.
-        let random = || format!("{:032x}", rand::random::<u128>());
-        let probes = request
-            .hosts
-            .iter()
-            .map(|host| self.challenge(host, random(), random()));
-        self.publish(probes.collect()).await?;
+        self.responder.probe(&request.hosts).await?;
 
         let account = authority.account().await?;
         let mut order = Order {
@@ -130,7 +119,7 @@ impl Attempt<'_> {
         let mut interval = FIRST_POLL;
         loop {
             match placed.state().status {
-                OrderStatus::Invalid => return Err(Failure::Refused(why_invalid(placed).await)),
+                OrderStatus::Invalid => return Err(why_invalid(placed, &order.request.hosts).await),
                 OrderStatus::Valid => {
                     let chain = placed.certificate().await.map_err(failure)?;
                     return chain.ok_or_else(|| Failure::Away("a valid order has no certificate".to_owned()));
@@ -178,16 +167,13 @@ impl Attempt<'_> {
             let offered =
                 offered.ok_or_else(|| Failure::Refused(format!("it offers no HTTP-01 challenge for {host}")))?;
             let answer = offered.key_authorization().as_str().to_owned();
-            challenges.push(self.challenge(&host, offered.token.clone(), answer));
+            challenges.push(self.responder.challenge(&host, offered.token.clone(), answer));
         }
         if challenges.is_empty() {
             return Ok(());
         }
 
-        self.publish(challenges).await?;
-        if self.settings.checks_self {
-            sleep(SPREAD).await;
-        }
+        self.responder.publish_everywhere(challenges).await?;
 
         let mut authorizations = placed.authorizations();
         while let Some(authorization) = authorizations.next().await {
@@ -198,26 +184,6 @@ impl Attempt<'_> {
                 offered.set_ready().await.map_err(failure)?;
             }
         }
-        Ok(())
-    }
-
-    fn challenge(&self, host: &str, token: String, answer: String) -> AcmeChallenge {
-        AcmeChallenge {
-            host: host.to_owned(),
-            token,
-            answer,
-            secret: full_name(self.secret),
-            gateways: self.job.gateways.iter().cloned().collect(),
-        }
-    }
-
-    /// Returns once the cluster answers these challenges.
-    async fn publish(&self, challenges: Vec<AcmeChallenge>) -> Result<(), Failure> {
-        self.term.publish(self.secret, challenges.clone()).await?;
-        if self.settings.checks_self {
-            return self_check::check(&challenges).await;
-        }
-        sleep(UNCHECKED_SPREAD).await;
         Ok(())
     }
 
@@ -266,14 +232,25 @@ fn signing_request(order: &Order) -> Result<rcgen::CertificateSigningRequest, rc
     parameters.serialize_request(&rcgen::KeyPair::from_pem(&order.private_key)?)
 }
 
-/// Returns the error of a challenge, or else that of the order.
-async fn why_invalid(placed: &mut instant_acme::Order) -> String {
+/// Returns the errors of the challenges, or else that of the order.
+async fn why_invalid(placed: &mut instant_acme::Order, hosts: &Hosts) -> Failure {
     let of_order = placed.state().error.as_ref().map(authority::describe);
+    let mut causes = Causes::new();
     let mut authorizations = placed.authorizations();
     while let Some(Ok(authorization)) = authorizations.next().await {
-        if let Some(problem) = authorization.challenges.iter().find_map(|one| one.error.as_ref()) {
-            return format!("{}: {}", authorization.identifier(), authority::describe(problem));
+        let host = authorization.identifier().to_string();
+        let problem = authorization.challenges.iter().find_map(|one| one.error.as_ref());
+        if let Some(problem) = problem.filter(|_| hosts.contains(&host)) {
+            let refusal = Failure::Refused(format!("{host}: {}", authority::describe(problem)));
+            causes.insert(host, refusal.message());
         }
     }
-    of_order.unwrap_or_else(|| "the order has become invalid".to_owned())
+
+    if !causes.is_empty() {
+        return Failure::Unproven {
+            causes,
+            is_refused: true,
+        };
+    }
+    Failure::Refused(of_order.unwrap_or_else(|| "the order has become invalid".to_owned()))
 }

@@ -3,11 +3,12 @@
 //! Keeps the invariants A2 and A4 of `docs/internals/acme.md`, and with `order` A5 too.
 use crate::{
     demand::Demands,
-    failure::Failure,
+    failure::{Causes, Failure},
     limits::{Counted, Ledger, Request},
-    record::{Content, Failures, Hosts, Issued, Record, full_name},
+    record::{Content, Failures, History, Hosts, Issued, Record, full_name},
     settings::Settings,
     stored::{self, Stored},
+    unproven::Unproven,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
@@ -20,6 +21,9 @@ use std::time::Duration;
 
 /// The most unfinished orders of a namespace, each of which holds tokens of the limits.
 const MAX_ORDERS_OF_NAMESPACE: usize = 4;
+
+/// The attempts after which a placed order that fails the self-check is given up, so that the next can leave a host out.
+const MAX_UNCHECKED_ATTEMPTS: u32 = 5;
 
 /// An order that the authority has, or is about to get.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -128,6 +132,7 @@ pub fn complete(
     order: &Order,
     cert_pem: &str,
     issued: Issued,
+    settings: &Settings,
     state: &Snapshot,
     now: Timestamp,
 ) -> Result<Vec<Write>, Failure> {
@@ -138,7 +143,7 @@ pub fn complete(
         return Err(Failure::Outdated);
     }
 
-    record.issued = Some(issued);
+    record.issued = Some(issued.clone());
     record.failure = None;
     let pair = KeyPair {
         cert_pem: cert_pem.to_owned(),
@@ -148,12 +153,72 @@ pub fn complete(
         ledger.spend(request, Counted::Certificate, now);
         ledger.forgive(&request.hosts);
     };
-    Ok(vec![
+    let mut writes = vec![
         write_of_secret(&secret, &pair, state)?,
         record.write(state)?,
+        History::add(&secret, issued, state)?,
         change_ledger(&request.directory, state, now, count)?,
         order.deletion(),
+    ];
+    let mut unproven = Unproven::of(&secret, settings, state);
+    writes.extend(unproven.retain(&secret, state, |host| !request.hosts.contains(host))?);
+    Ok(writes)
+}
+
+/// Gives a new Secret the certificate of another one, if that has all of its hosts.
+///
+/// A Secret that has had a certificate gets none, since users delete one to get a new key. So if only the first write succeeds,
+/// an order follows.
+pub fn copy(
+    secret: &Key,
+    hosts: &Hosts,
+    records: &[Record],
+    settings: &Settings,
+    state: &Snapshot,
+    now: Timestamp,
+) -> Result<Vec<Write>, ApiError> {
+    if hosts.is_empty() || !History::of(secret, state).0.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let fits = |issued: &Issued| {
+        issued.directory == settings.directory && now < issued.not_after && hosts.is_subset(&issued.hosts)
+    };
+    let mut neighbours = records.iter().filter(|one| *one.secret_namespace == *secret.namespace);
+    let source = neighbours.find_map(|record| {
+        let issued = record.issued.clone().filter(fits)?;
+        let stored = state.get(&record.secret())?;
+        let pair = KeyPair {
+            cert_pem: stored::data_of(&stored, "tls.crt")?,
+            key_pem: stored::data_of(&stored, "tls.key")?,
+        };
+        Some((issued, pair))
+    });
+
+    let Some((issued, pair)) = source else {
+        return Ok(Vec::new());
+    };
+    Ok(vec![
+        History::add(secret, issued, state)?,
+        write_of_secret(secret, &pair, state)?,
     ])
+}
+
+/// Records the result of a self-check of hosts that are left out.
+pub fn checked(
+    secret: &Key,
+    hosts: &Hosts,
+    causes: &Causes,
+    settings: &Settings,
+    state: &Snapshot,
+    now: Timestamp,
+) -> Result<Vec<Write>, ApiError> {
+    let mut unproven = Unproven::of(secret, settings, state);
+    unproven
+        .hosts
+        .retain(|host, _| !hosts.contains(host) || causes.contains_key(host));
+    unproven.note(causes, false, now);
+    Ok(Vec::from_iter(unproven.store(secret, state)?))
 }
 
 /// Records a failed attempt. Its order stays for the next one, unless the authority has ended it or has never named it.
@@ -175,9 +240,24 @@ pub fn fail(
         retry_at: failure.retry_at(attempts, now),
         subject,
     });
-    let mut writes = vec![record.write(state)?];
 
-    let ended = Order::of(secret, state).filter(|order| order.url.is_none() || failure.ends_order());
+    let order = Order::of(secret, state);
+    let is_hopeless = matches!(failure, Failure::Unproven { .. }) && attempts >= MAX_UNCHECKED_ATTEMPTS;
+    let is_ended = |order: &Order| order.url.is_none() || failure.ends_order() || is_hopeless;
+    let mut writes = Vec::new();
+
+    // Only the hosts that have failed wait.
+    if let Failure::Unproven { causes, is_refused } = failure
+        && order.as_ref().is_none_or(is_ended)
+    {
+        let mut unproven = Unproven::of(secret, settings, state);
+        unproven.note(causes, *is_refused, now);
+        writes.extend(unproven.store(secret, state)?);
+        record.failure = None;
+    }
+    writes.push(record.write(state)?);
+
+    let ended = order.filter(is_ended);
     let validated = ended.as_ref().filter(|order| order.url.is_some());
     if validated.is_some() || matches!(failure, Failure::Deferred { .. }) {
         writes.push(change_ledger(&settings.directory, state, now, |ledger| {

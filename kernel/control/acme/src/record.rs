@@ -1,7 +1,7 @@
 //! The AcmeCertificate of a Secret, by which the servers also know whether that Secret is their own.
 //!
 //! Keeps the invariant A2 of `docs/internals/acme.md`.
-use crate::stored::{self, digest};
+use crate::stored::{self, Stored, digest};
 use jiff::Timestamp;
 use sampan_api::{ApiError, Key, Object, Selection, Write, acme, views::Secret};
 use sampan_state::Snapshot;
@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 /// The limit of an object's name, and the part of it that a longer name keeps before its digest. Bytes.
 const MAX_NAME: usize = 253;
 const KEPT_NAME: usize = 200;
+
+/// The length of a history.
+const MAX_CERTIFICATES: usize = 10;
 
 pub type Hosts = BTreeSet<String>;
 
@@ -24,6 +27,7 @@ pub struct Record {
     pub phase: Phase,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// The certificate in the Secret. Of somebody else's, it has only the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub issued: Option<Issued>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,6 +70,27 @@ pub struct Failures {
     pub subject: String,
 }
 
+/// The last certificates of a Secret, the newest first. One that `undo` or a backup brings back is still the cluster's own.
+#[derive(Default, Serialize, Deserialize)]
+pub struct History(pub Vec<Issued>);
+
+impl Stored for History {
+    const PREFIX: &str = "acme-history-";
+}
+
+impl History {
+    pub fn of(secret: &Key, state: &Snapshot) -> Self {
+        Self::read(&full_name(secret), state).unwrap_or_default()
+    }
+
+    pub fn add(secret: &Key, issued: Issued, state: &Snapshot) -> Result<Write, ApiError> {
+        let mut history = Self::of(secret, state);
+        history.0.insert(0, issued);
+        history.0.truncate(MAX_CERTIFICATES);
+        history.write(&full_name(secret), state)
+    }
+}
+
 /// What a Secret has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content<'a> {
@@ -94,8 +119,20 @@ impl Record {
         Key::new(acme::CERTIFICATES, "", &name)
     }
 
-    /// Returns the stored record of a Secret, or else an empty one.
+    /// Returns the record of a Secret, with the certificate that the Secret has now if that is one of the cluster's.
     pub fn of(secret: &Key, state: &Snapshot) -> Self {
+        let mut record = Self::stored(secret, state);
+        let pem = state.get(secret).and_then(|one| stored::data_of(&one, "tls.crt"));
+        let found = pem.map(|pem| certificate_digest(&pem));
+
+        let is_found = |issued: &Issued| found.as_ref() == Some(&issued.digest);
+        let earlier = || History::of(secret, state).0.into_iter().find(is_found);
+        record.issued = record.issued.filter(is_found).or_else(earlier);
+        record
+    }
+
+    /// Returns the stored record of a Secret, or else an empty one.
+    pub fn stored(secret: &Key, state: &Snapshot) -> Self {
         let stored = state.get(&Self::key(secret)).and_then(|object| object.typed().ok());
         Record {
             secret_namespace: secret.namespace.to_string(),
@@ -108,7 +145,7 @@ impl Record {
         let all = Selection::of(acme::CERTIFICATES);
         let read = state.list(&all).filter_map(|(key, object)| {
             let record: Record = object.typed().ok()?;
-            (Self::key(&record.secret()) == key).then_some(record)
+            (Self::key(&record.secret()) == key).then(|| Self::of(&record.secret(), state))
         });
         read.collect()
     }

@@ -3,9 +3,9 @@
 //! A tenant chooses the name, and so the address. The request has a fixed form, follows no redirect, and its result is one bit.
 //!
 //! Keeps the invariant A6 of `docs/internals/acme.md`.
-use crate::failure::Failure;
+use crate::failure::{Causes, Failure};
 use bytes::Bytes;
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use http::{Request, StatusCode, header};
 use http_body_util::Empty;
 use network_annotations::{hosts::CHALLENGE_PATH, ingress::may_be_backend};
@@ -34,11 +34,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(200);
 
-pub async fn check(challenges: &[AcmeChallenge]) -> Result<(), Failure> {
+/// Returns the hosts that fail.
+pub async fn check(challenges: &[AcmeChallenge]) -> Causes {
+    let mut causes = Causes::new();
     for some in challenges.chunks(CONCURRENT_HOSTS) {
-        try_join_all(some.iter().map(check_one)).await?;
+        let results = some.iter().zip(join_all(some.iter().map(check_one)).await);
+        causes.extend(results.filter_map(|(one, result)| Some((one.host.clone(), result.err()?.message()))));
     }
-    Ok(())
+    causes
 }
 
 /// One address must answer rightly, and none wrongly. A silent one passes: its node may be down, or the leader may lack IPv6.

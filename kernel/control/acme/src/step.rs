@@ -3,6 +3,7 @@ use crate::{
     limits::Request,
     record::{Content, Hosts, Issued},
     settings::Settings,
+    unproven::Unproven,
 };
 use jiff::Timestamp;
 use sampan_api::acme::{LETS_ENCRYPT, LETS_ENCRYPT_STAGING};
@@ -14,6 +15,9 @@ const MIN_ASKING: Duration = Duration::from_secs(60);
 const MAX_ASKING: Duration = Duration::from_secs(24 * 3600);
 const ASKING_AFTER_ERROR: Duration = Duration::from_secs(6 * 3600);
 
+/// The time for which a failing host of the present certificate holds up new hosts.
+const PATIENCE: Duration = Duration::from_secs(3600);
+
 /// The authority's advice about a certificate.
 pub struct RenewalAdvice {
     pub window: Range<Timestamp>,
@@ -24,6 +28,7 @@ pub struct RenewalAdvice {
 pub fn due_order(
     namespace: &str,
     wanted: &Hosts,
+    unproven: &Unproven,
     content: Content<'_>,
     settings: &Settings,
     now: Timestamp,
@@ -36,25 +41,36 @@ pub fn due_order(
             is_renewal,
         })
     };
+    let left_out = unproven.left_out(now);
+    let usable = wanted - &left_out;
     let issued = match content {
         Content::Foreign => return None,
-        Content::Missing => return request(wanted.clone(), false),
+        Content::Missing => return request(usable, false),
         Content::Own(issued) => issued,
     };
 
-    // A new host that cannot be validated must not let the certificate of the others expire.
-    let kept = wanted & &issued.hosts;
+    // A trial with the staging authority leaves the trusted certificates in use.
+    let is_trial = issued.directory == LETS_ENCRYPT && settings.directory == LETS_ENCRYPT_STAGING;
     let is_same_authority = issued.directory == settings.directory;
+    // A host that was removed costs no order: it leaves with the next certificate.
+    let kept = &usable & &issued.hosts;
+    let fits = kept == usable && (is_same_authority || is_trial);
+
+    // A failure may pass, so a host keeps its place for as long as the others can wait.
+    let has_time = now < at_fraction(&(issued.renew_at..issued.not_after), 0.5);
+    let mut ailing = left_out
+        .intersection(&issued.hosts)
+        .filter_map(|host| unproven.hosts.get(host));
+    if has_time && ailing.any(|setback| fits || now < setback.since + PATIENCE) {
+        return None;
+    }
+
+    // A new host that cannot be validated must not let the certificate of the others expire.
     if now >= issued.renew_at && !kept.is_empty() {
         let is_renewal = is_same_authority && kept == issued.hosts;
         return request(kept, is_renewal);
     }
-
-    // A trial with the staging authority leaves the trusted certificates in use.
-    let is_trial = issued.directory == LETS_ENCRYPT && settings.directory == LETS_ENCRYPT_STAGING;
-    // A host that was removed costs no order: it leaves with the next certificate.
-    let fits = kept == *wanted && (is_same_authority || is_trial);
-    request(wanted.clone(), false).filter(|_| !fits)
+    request(usable, false).filter(|_| !fits)
 }
 
 /// Returns the time at which a third of a certificate's life is left.

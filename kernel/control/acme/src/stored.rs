@@ -1,4 +1,4 @@
-//! The state that no tenant may read or reset: accounts, their use of the limits, and the orders in progress.
+//! The state that no tenant may read or reset: accounts, their use of the limits, the orders in progress, and their outcomes.
 //!
 //! Each is a Secret in `kube-system`, since plugins, the history and the audit log already keep the content of Secrets hidden.
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -34,6 +34,10 @@ pub fn put(key: Key, object: Object, state: &Snapshot) -> Write {
 
 pub fn deletion(key: Key) -> Write {
     Write::new(key, Operation::Delete(Deletion::default()))
+}
+
+pub fn deletion_if_present(key: Key, state: &Snapshot) -> Option<Write> {
+    state.get(&key).map(|_| deletion(key))
 }
 
 /// A value with a Secret for each subject.

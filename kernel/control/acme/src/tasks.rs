@@ -1,10 +1,11 @@
 //! The tasks of the leader: each talks with the authority, and records its result.
 use crate::{
     authority::Authority,
-    failure::Failure,
+    failure::{Causes, Failure},
     order::Attempt,
     progress,
     record::{Hosts, Issued, Record},
+    responder::Responder,
     review::Job,
     settings::Settings,
     step,
@@ -58,9 +59,9 @@ impl Tasks {
         let Tasks { term, settings, .. } = self;
         let attempt = Attempt {
             term,
-            settings,
             secret,
             job,
+            responder: self.responder(secret, &job.gateways),
         };
         let failure = match guarded(attempt.run()).await {
             Ok(issued) => {
@@ -81,6 +82,29 @@ impl Tasks {
             Ok(writes)
         });
         recorded.await
+    }
+
+    /// Repeats the self-check of hosts that are left out.
+    pub async fn check(&self, secret: &Key, hosts: &Hosts, gateways: &BTreeSet<String>) -> Result<(), ApiError> {
+        let causes = match self.responder(secret, gateways).probe(hosts).await {
+            Ok(()) => Causes::new(),
+            Err(Failure::Unproven { causes, .. }) => causes,
+            Err(failure) => hosts.iter().map(|host| (host.clone(), failure.message())).collect(),
+        };
+        let recorded = self
+            .term
+            .commit(|state, now| progress::checked(secret, hosts, &causes, &self.settings, state, now));
+        recorded.await
+    }
+
+    fn responder<'a>(&'a self, secret: &'a Key, gateways: &'a BTreeSet<String>) -> Responder<'a> {
+        let Tasks { term, settings, .. } = self;
+        Responder {
+            term,
+            settings,
+            secret,
+            gateways,
+        }
     }
 
     pub async fn ask(&self, secret: &Key, asked: &Issued) -> Result<(), ApiError> {

@@ -18,6 +18,11 @@ pub type Warning = (Key, &'static str, String);
 pub struct Warnings(BTreeMap<Warning, Timestamp>);
 
 impl Warnings {
+    /// Makes all due. A warning that a new leader does not repeat counts as resolved.
+    pub fn repeat_all(&mut self) {
+        self.0.values_mut().for_each(|again| *again = Timestamp::MIN);
+    }
+
     /// Records the warnings that are new or due, and the end of those that are not among them any more.
     pub fn set(&mut self, current: BTreeSet<Warning>, events: &EventRecorder, now: Timestamp) {
         // `sampan status` counts a warning until this event repeats its message.

@@ -41,7 +41,7 @@ enum Verb {
     /// Order and renew no more certificates; those in Secrets stay
     #[command(after_help = "Example:\n  sampan acme disable")]
     Disable,
-    /// Show the account and all certificates
+    /// Show the account and all certificates, or those of -n
     #[command(after_help = "Example:\n  sampan acme status -o json")]
     Status {
         /// Output format: yaml, json, jsonpath=…
@@ -121,26 +121,47 @@ fn read_authorities(path: &Path) -> Result<String> {
 
 async fn enable(args: &EnableArgs, stored: Option<Doc>, session: &Session) -> Result<()> {
     let key = acme::configuration_key();
-    let new = || json!({"apiVersion": "sampan.dev/v1", "kind": "AcmeConfiguration", "metadata": {"name": &*key.name}});
-    let mut configuration = stored.as_ref().map_or_else(new, |stored| stored.value.clone());
-    configuration["spec"] = args.spec(AcmeConfiguration::new(&configuration).spec())?;
-    match stored {
-        Some(_) => session.replace(&configuration, WriteOptions::default()).await?,
-        None => session.create(&configuration, WriteOptions::default()).await?,
-    };
+    let before = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
+    let old = AcmeConfiguration::new(&before).spec();
+    let spec = args.spec(old)?;
+    let new = AcmeConfigurationSpec::new(&spec);
 
-    let directory = AcmeConfiguration::new(&configuration).spec().directory();
+    if stored.is_some() {
+        session.merge(&key, &patch_for(new), 0).await?;
+    } else {
+        let configuration = json!({"apiVersion": "sampan.dev/v1", "kind": "AcmeConfiguration",
+            "metadata": {"name": &*key.name}, "spec": spec});
+        session.create(&configuration, WriteOptions::default()).await?;
+    }
+    if !old.ca_bundle().is_empty() && new.ca_bundle().is_empty() {
+        terminal::note(
+            "The CA file was for the earlier directory, and is dropped. If this one needs it too, add --ca-file.",
+        );
+    }
+
+    let directory = new.directory();
     let spinner = progress::spinner(&format!("registering at {directory}"));
     let registered = tokio::time::timeout(TIMEOUT, until_registered(session)).await;
     spinner.finish_and_clear();
     let late = |_| anyhow!("the leader has not registered within {TIMEOUT:?}, and goes on: see `sampan acme status`");
     registered.map_err(late)??;
 
+    if *old.json() == spec {
+        println!("nothing has changed: ACME was enabled with these settings before, so {directory} was not asked");
+        return Ok(());
+    }
     println!("ACME is enabled: the cluster has an account at {directory}, and has agreed to its terms of service");
     terminal::note(
         "Each TLS Secret that an Ingress or a Gateway names, and that does not exist, gets a certificate now.",
     );
     Ok(())
+}
+
+/// Sets the whole spec. A replacement of the object would conflict with the leader's writes of the status.
+fn patch_for(spec: AcmeConfigurationSpec<'_>) -> Value {
+    let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    json!({"spec": {"directory": spec.directory(), "email": spec.email(),
+        "caBundle": given(spec.ca_bundle()), "selfCheck": given(spec.self_check())}})
 }
 
 async fn until_registered(session: &Session) -> Result<()> {
@@ -173,7 +194,8 @@ async fn disable(stored: Option<Doc>, session: &Session) -> Result<()> {
 
 async fn status(stored: Option<Doc>, output: Option<Format>, session: &Session) -> Result<()> {
     let listed = session.list(&rpc::Selection::within(acme::CERTIFICATES, "")).await?;
-    let certificates = Vec::from_iter(listed.objects.iter().map(|one| AcmeCertificate::new(&one.value)));
+    let mut certificates = Vec::from_iter(listed.objects.iter().map(|one| AcmeCertificate::new(&one.value)));
+    certificates.retain(|one| !session.namespace_given || one.secret_namespace() == session.namespace);
     let json = stored.map(|stored| stored.value).unwrap_or_default();
     let configuration = AcmeConfiguration::new(&json);
     let spec = configuration.spec();
@@ -208,7 +230,7 @@ fn summary(certificate: AcmeCertificate<'_>) -> Value {
         "phase": certificate.phase(),
         "message": certificate.message(),
         "notAfter": certificate.issued().not_after(),
-        "renewAt": certificate.issued().renew_at(),
+        "renewAt": certificate.issued().renew_at().filter(|_| certificate.phase() != "Unused"),
         "retryAt": certificate.failure().retry_at(),
     })
 }
@@ -257,5 +279,8 @@ mod tests {
             spec(Some("letsencrypt")),
             json!({"directory": LETS_ENCRYPT, "email": "a@site.test", "selfCheck": "Disabled"})
         );
+
+        let patch = patch_for(AcmeConfigurationSpec::new(&spec(Some("letsencrypt"))));
+        assert_eq!(patch["spec"].get("caBundle"), Some(&Value::Null));
     }
 }

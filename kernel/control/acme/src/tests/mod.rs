@@ -1,15 +1,16 @@
 //! Tests of the decisions, on states that the steps of orders have written.
 mod demands;
+mod hosts;
 mod renewals;
 mod seeded;
 
 use crate::{
     demand::Demands,
-    failure::Failure,
+    failure::{Causes, Failure},
     limits::Request,
     progress::{self, Order},
-    record::{Issued, Record, certificate_digest},
-    review::{Circumstances, Review, Task},
+    record::{Hosts, Issued, Record, certificate_digest},
+    review::{Circumstances, Job, Review, Task},
     settings::Settings,
     step, stored,
 };
@@ -121,7 +122,7 @@ impl Cluster {
     fn due_orders(&mut self) -> Vec<(Key, Request)> {
         let orders = self.review().due.into_iter().filter_map(|due| match due.task {
             Task::Order(job) => Some((due.secret, job.request)),
-            Task::Ask(_) => None,
+            Task::Ask(_) | Task::Check { .. } => None,
         });
         orders.collect()
     }
@@ -175,7 +176,14 @@ impl Cluster {
             renew_at: step::default_renewal(&life),
             ask_at: self.now,
         };
-        self.commit(progress::complete(order, &pem, issued, &self.state, self.now)?);
+        self.commit(progress::complete(
+            order,
+            &pem,
+            issued,
+            &self.settings,
+            &self.state,
+            self.now,
+        )?);
         Ok(())
     }
 

@@ -123,6 +123,13 @@ fn a_delay_outlasts_the_ingress_and_holds_up_others_only_if_the_authority_is_dow
 }
 
 #[test]
+fn an_unknown_issuer_leads_to_the_flag() {
+    let error = instant_acme::Error::Other("invalid peer certificate: UnknownIssuer".into());
+    let failure = interpret(&error, LastAnswer::default(), Timestamp::UNIX_EPOCH);
+    assert!(failure.message().ends_with("--ca-file"), "{failure}");
+}
+
+#[test]
 fn only_a_refusal_ends_an_order() {
     let ends = |status, kind| answered(status, kind, None, Timestamp::UNIX_EPOCH).ends_order();
     assert!(ends(403, "unauthorized") && ends(400, "accountDoesNotExist"));

@@ -1,6 +1,6 @@
 //! Runs restless tenants and a leader that dies between any two steps against a model of Let's Encrypt.
 use super::*;
-use crate::record::{Hosts, Phase};
+use crate::record::Phase;
 use std::collections::BTreeMap;
 use test_support::seeded::Random;
 

@@ -7,4 +7,5 @@ pub mod owned_hosts;
 pub mod quota_status;
 pub mod retention;
 pub mod service_addresses;
+pub mod stale_warnings;
 pub mod system_objects;

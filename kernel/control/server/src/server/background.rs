@@ -3,7 +3,9 @@ use super::{repair, services::Parts};
 use crate::{
     aggregation,
     credentials::signing_requests,
-    loops::{flow_control, identity_lease, kept_objects, kube_dns, owned_hosts, quota_status, system_objects},
+    loops::{
+        flow_control, identity_lease, kept_objects, kube_dns, owned_hosts, quota_status, stale_warnings, system_objects,
+    },
     membership, migrations,
     plugins::builtins,
     pod_metrics, rollouts,
@@ -85,6 +87,7 @@ fn for_credentials(parts: &Parts<'_>) -> Tasks {
         spawn_loop(tokens.clone().follow_signer(closing())),
         spawn_loop(kept_objects::keep(tokens.clone(), replica(), closing())),
         spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),
+        spawn_loop(stale_warnings::run(replica(), parts.events.clone(), closing())),
         spawn_loop(sampan_acme::run(replica(), parts.events.of("acme"), closing())),
     ]
 }
