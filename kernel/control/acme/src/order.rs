@@ -73,6 +73,7 @@ impl Attempt<'_> {
             private_key: rcgen::KeyPair::generate().map_err(unusable_key)?.serialize_pem(),
             url: None,
             begun: self.term.now(),
+            was_missing: self.job.is_missing,
         };
         self.term
             .commit(|state, now| progress::begin(&order, state, now))

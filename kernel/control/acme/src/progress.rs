@@ -36,6 +36,8 @@ pub struct Order {
     /// `None` until the authority has answered. Nothing is validated or issued before this is stored.
     pub url: Option<String>,
     pub begun: Timestamp,
+    /// The Secret did not exist then.
+    pub was_missing: bool,
 }
 
 impl Stored for Order {
@@ -53,6 +55,11 @@ impl Order {
 
     pub fn store(&self, state: &Snapshot) -> Result<Write, ApiError> {
         self.write(&full_name(&self.secret()), state)
+    }
+
+    /// Returns whether somebody has restored the Secret meanwhile, which the order must not revert.
+    pub fn is_overtaken(&self, state: &Snapshot) -> bool {
+        self.was_missing && state.get(&self.secret()).is_some()
     }
 
     fn deletion(&self) -> Write {
@@ -139,7 +146,8 @@ pub fn complete(
     let secret = order.secret();
     let request = &order.request;
     let mut record = Record::of(&secret, state);
-    if record.content(state) == Content::Foreign || !Demands::of(state).allows(&secret, &request.hosts) {
+    let is_taken = record.content(state) == Content::Foreign || order.is_overtaken(state);
+    if is_taken || !Demands::of(state).allows(&secret, &request.hosts) {
         return Err(Failure::Outdated);
     }
 

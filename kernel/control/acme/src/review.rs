@@ -40,6 +40,8 @@ pub struct Due {
 pub struct Job {
     pub request: Request,
     pub gateways: BTreeSet<String>,
+    /// The Secret does not exist.
+    pub is_missing: bool,
     /// The identifier of the certificate that it replaces (RFC 9773, 5).
     pub replaces: Option<String>,
 }
@@ -74,7 +76,8 @@ impl Review {
 
         let is_needed = |order: &Order| {
             let is_current = order.request.directory == at.settings.directory && at.now < order.begun + ORDER_LIFETIME;
-            order.url.is_some() && is_current && demands.allows(&order.secret(), &order.request.hosts)
+            let is_open = order.url.is_some() && !order.is_overtaken(at.state);
+            is_open && is_current && demands.allows(&order.secret(), &order.request.hosts)
         };
         review.abandoned = Order::all(at.state);
         review
@@ -173,6 +176,7 @@ impl Review {
             let job = Job {
                 request,
                 gateways,
+                is_missing: own.is_none(),
                 replaces: replaced.map(|issued| issued.id.clone()),
             };
             self.schedule(secret, retry_at, Task::Order(job), at);

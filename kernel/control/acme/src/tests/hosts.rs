@@ -120,7 +120,14 @@ fn an_earlier_certificate_that_comes_back_is_renewed() {
     cluster.now += 30 * DAY;
     assert_eq!(cluster.issue(), ["a.test"]);
 
+    // The next order has begun when the Secret comes back.
+    cluster.delete(key.clone());
+    let (_, request) = cluster.due_orders().remove(0);
+    let mut order = cluster.begin(&key, &request).unwrap();
+    cluster.place(&mut order, "url".to_owned());
     cluster.put(&old);
+    assert!(matches!(cluster.complete(&order), Err(Failure::Outdated)));
+    assert_eq!(cluster.issue(), NONE);
     assert_eq!(expiry(&mut cluster), first);
     cluster.now += 31 * DAY;
     assert_eq!(cluster.issue(), ["a.test"]);

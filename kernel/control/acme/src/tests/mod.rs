@@ -154,6 +154,7 @@ impl Cluster {
             private_key: "key".to_owned(),
             url: None,
             begun: self.now,
+            was_missing: self.state.get(secret).is_none(),
         };
         self.commit(progress::begin(&order, &self.state, self.now)?);
         Ok(order)
