@@ -106,7 +106,10 @@ impl PolicyHandler for ControllerLoop {
     }
 
     fn trim(&mut self) {
-        self.instances.all().for_each(|running| running.instance.stop_if_idle());
+        // A controller that does its own tracking may remember why a key waits, such as a warning that it has yet to resolve.
+        if self.tracks_reads() || self.queue.next_due().is_none() {
+            self.instances.all().for_each(|running| running.instance.stop_if_idle());
+        }
         self.indexes.trim(&self.replica.snapshot());
         self.queue.shrink();
     }
@@ -146,6 +149,10 @@ impl PolicyHandler for ControllerLoop {
 
     fn sync_plugins(&mut self, term: Option<u64>) {
         self.instances.apply_assignment(term, instance_factory(&self.replica));
+        // Another leader may make untrue what an instance remembers.
+        if self.adopted.as_ref().is_some_and(|(led, _)| Some(*led) != term) {
+            self.instances.all().for_each(|running| running.instance.stop());
+        }
         let active = self.instances.active.as_mut();
         let now = term.zip(active.as_ref().map(|running| running.plugin.clone()));
 
