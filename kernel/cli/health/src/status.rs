@@ -112,7 +112,11 @@ fn maintenance(maintenance: Maintenance<'_>) -> Option<Problem> {
     let status = maintenance.status();
     let is_upgrade = !maintenance.spec().task().files().is_empty();
     let command = if is_upgrade { "upgrade" } else { "maintain" };
-    let message = format!("{}: run `sampan {command}` with --resume or --cancel", status.message());
+    let message = if maintenance.spec().cancelled() == Some(true) {
+        status.message().to_owned()
+    } else {
+        format!("{}: run `sampan {command}` with --resume or --cancel", status.message())
+    };
     (status.phase() == MaintenanceStatus::PHASE_FAILED).then(|| Problem::wrong("MaintenanceFailed", &message))
 }
 

@@ -168,6 +168,27 @@ fn a_cancellation_waits_for_the_command_and_keeps_the_cordon_of_the_operator() {
 }
 
 #[test]
+fn a_cancellation_waits_for_a_late_command_unless_its_machine_is_away() {
+    for is_away in [false, true] {
+        let mut cluster = Cluster::new(command());
+        cluster.report("Running", "");
+        cluster.now_ms += 1_800_000;
+        cluster.settle();
+        cluster.steer(json!({"cancelled": true}));
+        assert_eq!(cluster.status()["phase"], "Failed");
+        assert_eq!(cluster.cordoned(), ["s2"]);
+
+        if is_away {
+            cluster.patch("nodes", "s2", json!({"status": ready(false)}));
+        } else {
+            cluster.report("Succeeded", "");
+        }
+        assert_eq!(cluster.status()["phase"], "Cancelled");
+        assert!(cluster.cordoned().is_empty());
+    }
+}
+
+#[test]
 fn a_pause_begins_after_the_machine_and_its_cordon_by_the_operator_stays() {
     let mut cluster = Cluster::new(command());
     cluster.patch("nodes", "s3", json!({"spec": {"unschedulable": true}}));

@@ -82,16 +82,28 @@ impl Turns<'_> {
     fn advance(&mut self) {
         let attempt = self.spec.attempt().unwrap_or_default();
         let is_cancelled = self.spec.cancelled() == Some(true);
-        let is_busy = self.has_report(MaintenanceReport::PHASE_RUNNING);
         match self.status.phase {
             Phase::Succeeded | Phase::Cancelled => {}
-            phase if is_cancelled && (phase == Phase::Failed || !is_busy) => self.end(Phase::Cancelled),
+            _ if is_cancelled && !self.is_busy() => self.end(Phase::Cancelled),
+            Phase::Failed if is_cancelled => {
+                "the step still runs: `systemctl stop sampan-maintenance` on its machine ends it"
+                    .clone_into(&mut self.status.message);
+                self.plan.requeue_after(&self.object.key, POLL_MS);
+            }
             Phase::Failed if attempt > self.status.attempt => self.resume(),
             Phase::Failed => {}
             _ if self.status.current().is_some() => self.continue_turn(),
             _ => self.begin_turn(),
         }
         self.status.attempt = attempt;
+    }
+
+    /// Returns whether a step runs, so that its node must stay cordoned. A late step of a machine that is away may never end.
+    fn is_busy(&self) -> bool {
+        let node = self.status.step.as_ref().map(|step| Key::new("nodes", "", &step.node));
+        let node = node.and_then(|key| self.snapshot.get(&key));
+        let is_lost = self.status.phase == Phase::Failed && node.is_none_or(|node| check_ready(&node).is_err());
+        self.has_report(MaintenanceReport::PHASE_RUNNING) && !is_lost
     }
 
     fn has_report(&self, phase: &str) -> bool {
@@ -286,7 +298,7 @@ impl Turns<'_> {
             id: format!("{}-{}", self.object.uid(), self.object.revision),
             node: node.name().to_owned(),
         });
-        "the machine has not begun".to_owned()
+        "the machine has not begun: it may still run an earlier step".to_owned()
     }
 
     fn recover(&self, name: &str, node: Option<&Object>) -> Result<MachinePhase, Halt> {

@@ -20,6 +20,9 @@ const EXAMPLES: &str = "Examples:
   sampan uncordon n1
   sampan cordon -l disk=old";
 
+// The controller `maintenance` removes a cordon with this label.
+const OF_MAINTENANCE: &str = "sampan.dev/cordoned-for-maintenance";
+
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct CordonArgs {
@@ -65,8 +68,9 @@ pub fn change(nodes: &[Doc], cordoned: bool) -> Change<'static> {
     change
 }
 
+/// It also makes a cordon of `sampan maintain` the user's own, which stays.
 pub fn patch(cordoned: bool) -> Value {
-    json!({"spec": {"unschedulable": cordoned.then_some(true)}})
+    json!({"metadata": {"labels": {OF_MAINTENANCE: null}}, "spec": {"unschedulable": cordoned.then_some(true)}})
 }
 
 pub fn word(cordoned: bool) -> &'static str {
@@ -109,7 +113,8 @@ pub async fn nodes(
 /// Marks a node as unschedulable or schedulable, and prints the result.
 pub async fn set(node: &Doc, cordoned: bool, dry_run: DryRun, session: &Session) -> Result<()> {
     let word = word(cordoned);
-    if Node::new(&node.value).spec().unschedulable() == cordoned {
+    let is_temporary = node.metadata().labels().get(OF_MAINTENANCE).is_some();
+    if Node::new(&node.value).spec().unschedulable() == cordoned && !is_temporary {
         println!("{} already {word}", node.full_name());
         return Ok(());
     }

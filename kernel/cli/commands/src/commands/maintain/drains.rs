@@ -2,7 +2,7 @@
 use super::{MaintainArgs, machines::Machines, steering::Preview};
 use crate::{
     any_object::controller_of,
-    commands::cordon,
+    commands::{cordon, plan::Change},
     object_names::{short, some_of},
 };
 use anyhow::{Result, ensure};
@@ -93,33 +93,53 @@ async fn turn<'a>(args: &MaintainArgs, node: &'a Doc, role: &'static str, sessio
         some_of(&with_data)
     );
 
+    let change = drain(node, &evicted);
+    let report = change.simulate(session).await?;
+    let mut harms = harms(&report, &session.namespace);
+    if args.reboot && !staying.is_empty() {
+        harms.extend(harms_of_reboot(node, &staying, session).await?);
+    }
+
+    Ok(Turn {
+        name: node.name(),
+        role,
+        evicted: paths(evicted),
+        staying: paths(staying),
+        stays_cordoned,
+        harms,
+        drain: change.to_value(&report),
+    })
+}
+
+fn drain(node: &Doc, pods: &[&Doc]) -> Change<'static> {
     let mut change = cordon::change(std::slice::from_ref(node), true);
-    for pod in &evicted {
+    for pod in pods {
         let eviction = rpc::DeleteRequest {
             evict: true,
             ..rpc::DeleteRequest::of(&pod.key(), pod.uid())
         };
         change.write(&pod.key(), Call::Delete(eviction)).done = Some("evicted");
     }
-    let report = change.simulate(session).await?;
+    change
+}
 
-    let staying = paths(staying);
+/// Returns what a reboot does to the pods that stay. Their budgets must allow it, as if they were evicted.
+async fn harms_of_reboot(node: &Doc, staying: &[&Doc], session: &Session) -> Result<Vec<String>> {
+    let mut report = drain(node, staying).simulate(session).await?;
+    report.effects.retain(|effect| effect.r#type == "BudgetBlocks");
     let mut harms = harms(&report, &session.namespace);
-    if args.reboot && !staying.is_empty() {
-        harms.push(format!(
-            "these pods stay, and pause for the reboot: {}",
-            some_of(&staying)
-        ));
+
+    let never_restarts = |pod: &&Doc| Pod::new(&pod.value).spec().restart_policy() == "Never";
+    let (ending, pausing): (Vec<_>, Vec<_>) = staying.iter().copied().partition(never_restarts);
+    for (pods, fate) in [
+        (pausing, "pause for the reboot"),
+        (ending, "end for good at the reboot"),
+    ] {
+        if !pods.is_empty() {
+            harms.push(format!("these pods stay, and {fate}: {}", some_of(&paths(pods))));
+        }
     }
-    Ok(Turn {
-        name: node.name(),
-        role,
-        evicted: paths(evicted),
-        staying,
-        stays_cordoned,
-        harms,
-        drain: change.to_value(&report),
-    })
+    Ok(harms)
 }
 
 fn harms(report: &rpc::PlanReport, namespace: &str) -> Vec<String> {

@@ -68,7 +68,9 @@ pub async fn follow(uid: &str, say: &dyn Fn(&str), session: &Session) -> Result<
                     let found = found?.filter(|found| found.uid() == uid);
                     let found = found.context("the Maintenance was deleted")?;
                     let maintenance = Maintenance::new(&found.value);
-                    phases(maintenance).for_each(&mut say_once);
+                    if maintenance.spec().cancelled() != Some(true) {
+                        phases(maintenance).for_each(&mut say_once);
+                    }
                     if has_stopped(maintenance) {
                         return Ok(found);
                     }

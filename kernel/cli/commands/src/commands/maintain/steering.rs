@@ -194,7 +194,7 @@ impl Steering {
             _ => {
                 progress::print_output(status);
                 bail!(
-                    "{}. Mend the cause and run `sampan {verb} --resume`, or `sampan {verb} --cancel`",
+                    "{}. Mend the cause and run `sampan {verb} --resume`. To give up or to start anew, run `sampan {verb} --cancel`",
                     terminal::printable(message)
                 );
             }

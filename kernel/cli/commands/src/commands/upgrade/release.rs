@@ -1,5 +1,5 @@
 //! Reads a file of a release without running it, and packs it into an image, which carries it to the nodes.
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use flate2::read::GzDecoder;
 use regex::bytes::Regex;
 use sampan_api::views::MaintenanceFile;
@@ -51,6 +51,7 @@ impl Release {
             Some([183, 0]) => "arm64",
             _ => bail!("its binary is neither for amd64 nor for arm64"),
         };
+        ensure!(!is_truncated(&binary), "its binary is incomplete: download it again");
         let stamp = Regex::new(STAMP)?.captures(&binary);
         let stamp = stamp.context("it has no Sampan of version 0.6 or later, or only the client")?;
         let [version, level] = stamp.extract().1.map(|text| String::from_utf8_lossy(text).into_owned());
@@ -119,6 +120,16 @@ impl Release {
     }
 }
 
+/// Returns whether an ELF file ends before its section headers, which a linker writes last.
+fn is_truncated(binary: &[u8]) -> bool {
+    let number = |at: usize, bytes: usize| {
+        let field = binary.get(at..at + bytes).unwrap_or_default();
+        field.iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+    };
+    // The fields e_shoff, e_shentsize and e_shnum.
+    number(40, 8).saturating_add(number(58, 2) * number(60, 2)) > binary.len() as u64
+}
+
 /// Reads the format of deb(5).
 fn binary_in_package(package: &[u8]) -> Result<Vec<u8>> {
     let mut members = ar::Archive::new(package);
@@ -163,6 +174,7 @@ mod tests {
         let mut bytes = b"\x7fELF".to_vec();
         bytes.resize(18, 0);
         bytes.extend([machine, 0]);
+        bytes.resize(64, 0);
         bytes.extend(version::stamp("15662b8300"));
         bytes
     }
@@ -199,6 +211,9 @@ mod tests {
         assert!(refusal(b"<html>").contains("neither a package"));
         assert!(refusal(&binary(40)).contains("neither for amd64"));
         assert!(refusal(&binary(62)[..20]).contains("only the client"));
+        let mut cut = binary(62);
+        cut[41] = 1;
+        assert!(refusal(&cut).contains("binary is incomplete"));
         assert!(refusal(&package(&binary(62))[..1640]).contains("incomplete"));
     }
 }

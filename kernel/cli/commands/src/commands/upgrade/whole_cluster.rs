@@ -46,6 +46,10 @@ pub async fn run(args: &UpgradeArgs, global: &Global) -> Result<ExitCode> {
     let summary = snapshot::save_with_keys(&path, &session).await?;
     steering.say(&format!("{}: {summary}", path.display()));
     for release in &releases {
+        steering.say(&format!(
+            "Loading the file for {} onto the machines.",
+            release.architecture
+        ));
         load(release, &machines, steering.selector.is_none(), &session).await?;
     }
 
