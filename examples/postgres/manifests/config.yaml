@@ -21,7 +21,8 @@ data:
       use_unix_socket: true
       authentication:
         superuser: {username: postgres}
-      basebackup: {checkpoint: fast}
+      # With a slot, an unfinished copy would count as a standby, and confirm commits.
+      basebackup: [no-slot, {checkpoint: fast}]
       parameters:
         unix_socket_directories: /dev/shm
         # Parallel queries may need more than the 64 MiB of a pod's /dev/shm.

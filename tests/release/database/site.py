@@ -34,6 +34,8 @@ class Site:
         await sampan("apply", "-f", image.EXAMPLE / "manifests")
         await sampan("apply", "-f", "-", stdin=CLIENT_PODS)
         await self.at_rest()
+        if 'standby "pg_basebackup" is now' in await sampan("logs", MEMBERS[0]):
+            raise Violation("an unfinished copy has counted as a standby")
         await self.sql(await self.primary(), "set role app; create table rows (name text primary key)")
 
     async def sql(self, member: str, statement: str) -> list[str]:
