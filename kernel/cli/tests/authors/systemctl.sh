@@ -20,7 +20,7 @@ start() {
     [ -e /var/lib/sampan/cache ] || ln -s "$CACHE" /var/lib/sampan/cache
     [ ! -e /var/log/$name ] || cat /var/log/$name >>/var/log/$name.earlier
     : >/var/log/$name
-    env -iC / PATH="$PATH" HOME="$HOME" INVOCATION_ID=1 sh -c "SYSTEMD_EXEC_PID=\$\$ exec $(sed -n 's/^ExecStart=//p' $unit)" &>/var/log/$name &
+    env -iC / PATH="$PATH" HOME="$HOME" INVOCATION_ID=1 setsid sh -c "SYSTEMD_EXEC_PID=\$\$ exec $(sed -n 's/^ExecStart=//p' $unit)" &>/var/log/$name &
     echo $! >/run/$name
     until [ $name != service ] || grep -q 'is ready on' /var/log/service; do
         runs || { cat /var/log/service >&2; exit 1; }

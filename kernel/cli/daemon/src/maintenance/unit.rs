@@ -44,13 +44,13 @@ WantedBy=multi-user.target
 /// Starts the unit for a step, unless it runs.
 pub async fn start(runner: &Path, record: &Path) -> Result<()> {
     let text = text(runner, record)?;
-    if fs::read_to_string(path()).ok().as_ref() != Some(&text) {
-        systemd::write(&path(), &text, 0o644)?;
-        systemctl(&["daemon-reload"]).await?;
-    }
-    // A reload takes a slow machine seconds, and the link needs none.
-    systemctl(&["enable", "--no-reload", UNIT]).await?;
     let wants = path().with_file_name("multi-user.target.wants");
+    let is_enabled = wants.join(UNIT).exists() && fs::read_to_string(path()).is_ok_and(|stored| stored == text);
+    if !is_enabled {
+        systemd::write(&path(), &text, 0o644)?;
+        // This also reloads the units.
+        systemctl(&["enable", UNIT]).await?;
+    }
     if wants.exists() {
         sampan_atomic_file::sync_dir(&wants).with_context(|| format!("cannot write {}", wants.display()))?;
     }
