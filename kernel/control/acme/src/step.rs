@@ -16,7 +16,7 @@ const MAX_ASKING: Duration = Duration::from_secs(24 * 3600);
 const ASKING_AFTER_ERROR: Duration = Duration::from_secs(6 * 3600);
 
 /// The time for which a failing host of the present certificate holds up new hosts.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const AILING_HOST_DELAY: Duration = Duration::from_secs(3600);
 
 /// The authority's advice about a certificate.
 pub struct RenewalAdvice {
@@ -61,7 +61,7 @@ pub fn due_order(
     let mut ailing = left_out
         .intersection(&issued.hosts)
         .filter_map(|host| unproven.hosts.get(host));
-    if has_time && ailing.any(|setback| fits || now < setback.since + PATIENCE) {
+    if has_time && ailing.any(|setback| fits || now < setback.since + AILING_HOST_DELAY) {
         return None;
     }
 

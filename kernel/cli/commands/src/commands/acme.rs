@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(75);
 const ENABLE_EXAMPLES: &str = "Examples:
   sampan acme enable --email admin@example.com
   sampan acme enable --email admin@example.com --directory letsencrypt-staging
-  sampan acme enable --email admin@example.com --directory https://ca.example.com/acme/directory --ca-file ca.crt";
+  sampan acme enable --email a@example.com --directory https://ca.example/acme --ca-file ca.crt";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  sampan acme enable --email admin@example.com\n  sampan acme status")]

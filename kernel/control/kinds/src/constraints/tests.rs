@@ -15,6 +15,7 @@ struct Case {
     value: Value,
     /// The path of the wrong field, from this type on.
     path: String,
+    is_choice: bool,
 }
 
 /// Returns values of a field that break a constraint.
@@ -56,6 +57,7 @@ fn cases(of: &Type) -> Vec<Case> {
                 scope: *scope,
                 value: json!({field.name: value}),
                 path: field.name.to_owned(),
+                is_choice: matches!(constraint, Constraint::OneOf(_)),
             }));
         }
         let is_list = matches!(field.value, FieldType::List(_));
@@ -80,7 +82,9 @@ fn each_constraint_is_checked() {
     let (mut declared, mut checked) = (BTreeSet::new(), BTreeSet::new());
     for kind in kinds::all() {
         for mut case in cases(Schema::get().of_kind(kind).unwrap()) {
-            if checked.contains(&case.rule) || case.path.starts_with("metadata") {
+            // In a status, a choice only gives the view its constants.
+            let is_for_view = case.is_choice && case.path.starts_with("status.");
+            if checked.contains(&case.rule) || case.path.starts_with("metadata") || is_for_view {
                 continue;
             }
             case.value["apiVersion"] = kind.api_version.into();
