@@ -165,7 +165,7 @@ pub fn interpret(error: &Error, answer: LastAnswer, now: Timestamp) -> Failure {
         }
         _ if kind == "accountDoesNotExist" => Failure::AccountLost,
         _ if matches!(error, Error::Api(_)) => Failure::Refused(message),
-        _ if message.contains("UnknownIssuer") => Failure::Away(format!(
+        _ if message.contains("invalid peer certificate") => Failure::Away(format!(
             "{message}: give `sampan acme enable` the certificate that verifies this server, with --ca-file"
         )),
         _ => Failure::Away(message),
