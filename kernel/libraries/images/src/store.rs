@@ -93,7 +93,7 @@ pub struct Image {
     /// Whether it came only from a registry. An image that was built or loaded may exist nowhere else.
     #[serde(default)]
     pub pulled: bool,
-    /// Whether its registry has sent it without any credentials, also without the node's.
+    /// True if the node pulled the image with no credentials at all: neither a pod's nor its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub public: bool,
     /// The fingerprints of the pods' credentials with which it was pulled, the latest first. Empty: every pod may use it.
