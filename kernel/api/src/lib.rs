@@ -46,6 +46,7 @@ pub mod time;
 pub mod uid_digest;
 pub mod version;
 pub mod wasm_annotations;
+pub mod watch_delay;
 pub mod watch_patch;
 
 pub use error::{ApiError, Cause, Reason};

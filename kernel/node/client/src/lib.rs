@@ -1,6 +1,7 @@
 //! The nodes' client of the control plane: connections with failover between servers, watches that resume, and
 //! batched writes.
 mod backoff;
+mod batches;
 mod control_plane;
 mod events;
 mod failover;

@@ -1,5 +1,5 @@
 //! Watches objects of the control plane, and resumes after interruptions.
-use crate::{Backoff, ControlPlane, is_unanswered, patch_bases::PatchBases};
+use crate::{Backoff, ControlPlane, batches, is_unanswered, patch_bases::PatchBases};
 use sampan_api::{ApiError, FEATURE_LEVEL, Object, Reason, rpc, runtime_class::LEVEL_HEADER, uid_digest::UidDigest};
 use std::collections::HashSet;
 use tokio::sync::mpsc;
@@ -55,6 +55,7 @@ pub async fn watch_projected(
         revision: 0,
         fields,
         patches,
+        batches: true,
         digest: Some(0),
     };
     tokio::select! {
@@ -72,7 +73,8 @@ async fn keep_watching(
 ) {
     let mut backoff = Backoff::default();
     let mut bases = PatchBases::new(request.patches);
-    while let Err(error) = watch_once(plane, &mut request, &mut bases, &mut backoff, revisions).await {
+    let mut objects = 0;
+    while let Err(error) = watch_once(plane, &mut request, &mut objects, &mut bases, &mut backoff, revisions).await {
         tracing::debug!(resource = resource_of(&request), %error, "the watch was interrupted");
         if error.reason == Reason::Expired {
             plane
@@ -82,6 +84,7 @@ async fn keep_watching(
         }
         if request.revision == 0 {
             bases.clear();
+            objects = 0;
         }
         backoff.wait().await;
     }
@@ -116,39 +119,41 @@ async fn open(
     }
 }
 
-/// Passes events on, and keeps `request` at what the receiver has. Returns `Ok` when that was dropped.
+/// Passes events on, and keeps `request` and the number of `objects` at what the receiver has. Returns `Ok` when that was dropped.
 async fn watch_once(
     plane: &ControlPlane,
     request: &mut rpc::WatchRequest,
+    objects: &mut usize,
     bases: &mut PatchBases,
     backoff: &mut Backoff,
     revisions: &mpsc::Sender<Vec<WatchEvent>>,
 ) -> Result<(), ApiError> {
     // The call is boxed, so that an idle watch has no room for it.
     let (connection, mut stream) = Box::pin(open(plane, request)).await?;
-    let mut pending = PendingEvents::new(request);
+    let mut pending = PendingEvents::new(request, *objects);
 
     let reading = async {
         let mut bytes = 0_u64;
-        while let Some(event) = stream.message().await? {
+        while let Some(message) = stream.message().await? {
             backoff.reset();
-            bytes += event
-                .object
-                .as_ref()
-                .map_or(event.patch.len(), |object| object.json.len()) as u64;
-            let Some(events) = pending.push(&event, bases.object(&event)?) else {
-                continue;
-            };
-            if !events.is_empty() && revisions.send(events).await.is_err() {
-                return Ok(());
-            }
+            bytes += batches::bytes_of(&message) as u64;
+            for event in batches::events_of(message)? {
+                let Some(events) = pending.push(&event, bases.object(&event)?) else {
+                    continue;
+                };
+                if !events.is_empty() && revisions.send(events).await.is_err() {
+                    return Ok(());
+                }
 
-            request.revision = request.revision.max(event.revision);
-            request.digest = Some(pending.digest.0);
-            plane.watch_counts().update(resource_of(request), |count| {
-                count.bytes += std::mem::take(&mut bytes);
-                count.revision = count.revision.max(event.revision);
-            });
+                request.revision = request.revision.max(event.revision);
+                request.digest = Some(pending.digest.0);
+                *objects = pending.objects;
+                plane.watch_counts().update(resource_of(request), |count| {
+                    count.bytes += std::mem::take(&mut bytes);
+                    count.most_objects = count.most_objects.max(pending.objects);
+                    count.revision = count.revision.max(event.revision);
+                });
+            }
         }
         Err(ApiError::unavailable("the control plane ended the watch"))
     };
@@ -164,14 +169,16 @@ struct PendingEvents {
     listed: Option<HashSet<String>>,
     /// Of the objects that the receiver has after these events.
     digest: UidDigest,
+    objects: usize,
 }
 
 impl PendingEvents {
-    fn new(request: &rpc::WatchRequest) -> Self {
+    fn new(request: &rpc::WatchRequest, objects: usize) -> Self {
         PendingEvents {
             events: Vec::new(),
             listed: (request.revision == 0).then(HashSet::new),
             digest: UidDigest(request.digest.unwrap_or_default()),
+            objects,
         }
     }
 
@@ -181,6 +188,7 @@ impl PendingEvents {
             (rpc::EventType::Added | rpc::EventType::Modified, Some(object)) => {
                 if event.r#type() == rpc::EventType::Added {
                     self.digest.add(&object.metadata.uid);
+                    self.objects += 1;
                 }
                 if let Some(listed) = &mut self.listed {
                     listed.insert(object.metadata.uid.clone());
@@ -189,6 +197,7 @@ impl PendingEvents {
             }
             (rpc::EventType::Deleted, Some(object)) => {
                 self.digest.remove(&object.metadata.uid);
+                self.objects = self.objects.saturating_sub(1);
                 self.events.push(WatchEvent::Deleted(Box::new(object)));
             }
             (rpc::EventType::Bookmark, _) => self.events.extend(self.listed.take().map(WatchEvent::Synced)),
@@ -209,10 +218,11 @@ mod tests {
     /// Returns how many events are passed on after each of these.
     fn passed_on(revision: u64, events: &[(rpc::EventType, bool)]) -> Vec<Option<usize>> {
         let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "a");
-        let mut pending = PendingEvents::new(&rpc::WatchRequest {
+        let request = rpc::WatchRequest {
             revision,
             ..Default::default()
-        });
+        };
+        let mut pending = PendingEvents::new(&request, 0);
         let push = |&(kind, continues): &(rpc::EventType, bool)| {
             let event = rpc::WatchEvent {
                 r#type: kind.into(),

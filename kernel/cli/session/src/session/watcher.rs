@@ -195,6 +195,7 @@ mod tests {
 
     fn event(kind: EventType, revision: u64) -> rpc::WatchEvent {
         rpc::WatchEvent {
+            batch: Default::default(),
             patch: Default::default(),
             r#type: kind.into(),
             object: Some(rpc::Object {

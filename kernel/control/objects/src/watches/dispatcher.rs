@@ -3,6 +3,7 @@ use super::{
     groups::{Groups, WatchMember},
     index::LabelIndex,
     start::Start,
+    turns,
 };
 use futures::{
     FutureExt, StreamExt,
@@ -24,6 +25,9 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Shortest interval of the bookmarks after changes that a watch has left out.
 const SKIPPED_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time for which a result of [`turns::longest_round`] is used.
+const ROUND_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Each watch sends at most one of each, which bounds their channel.
 enum Request {
@@ -103,6 +107,8 @@ struct Dispatcher {
     groups: Groups,
     /// Built for the first node that selects by a label: other clients are too few to pay for its memory.
     labels: Option<LabelIndex>,
+    /// With the time at which it was read.
+    longest_round: Option<(Duration, Instant)>,
 }
 
 fn every(period: Duration) -> Interval {
@@ -127,6 +133,7 @@ impl Dispatcher {
             revision,
             groups: Groups::default(),
             labels: None,
+            longest_round: None,
         })
     }
 
@@ -141,6 +148,7 @@ impl Dispatcher {
     async fn serve(&mut self, requests: &mut mpsc::UnboundedReceiver<Request>, all: &Dispatchers) -> Option<()> {
         let mut periodic = every(BOOKMARK_INTERVAL);
         let mut skipped = every(SKIPPED_INTERVAL);
+        let mut turns = every(turns::INTERVAL);
         loop {
             while self.groups.is_empty() {
                 let mut running = all.0.lock();
@@ -156,6 +164,7 @@ impl Dispatcher {
                 request = requests.next() => self.answer(request?)?,
                 _ = periodic.tick() => self.bookmark(true)?,
                 _ = skipped.tick(), if self.groups.has_skipped => self.bookmark(false)?,
+                _ = turns.tick(), if self.groups.has_backlog => self.take_turns(),
             }
             tokio::task::coop::consume_budget().await;
         }
@@ -176,6 +185,13 @@ impl Dispatcher {
             }
         }
         Some(())
+    }
+
+    fn take_turns(&mut self) {
+        self.longest_round.take_if(|(_, read)| read.elapsed() > ROUND_LIFETIME);
+        let read = || (turns::longest_round(&self.replica.snapshot()), Instant::now());
+        let (longest_round, _) = *self.longest_round.get_or_insert_with(read);
+        self.groups.take_turns(self.revision, longest_round);
     }
 
     fn bookmark(&mut self, is_periodic: bool) -> Option<()> {

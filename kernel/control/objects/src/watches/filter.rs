@@ -19,6 +19,8 @@ pub struct Filter {
     pub is_reduced: bool,
     /// True if the client resumes by a digest, and so needs few bookmarks.
     pub has_digest: bool,
+    /// True if the watches take turns.
+    pub takes_turns: bool,
 }
 
 /// The watches of a filter that see a difference in a change.
@@ -37,6 +39,8 @@ pub struct Change {
     pub item: Arc<Item>,
     /// It is sent instead of the item.
     pub patch: Option<Bytes>,
+    /// The item that the client has, if it takes patches.
+    pub base: Option<Arc<Item>>,
     pub audience: Audience,
 }
 
@@ -71,12 +75,12 @@ impl Filter {
         let compared = before.filter(|_| is_partial && kind == EventType::Modified);
         let audience = compared.map_or(Audience::All, |before| self.audience(&stored(before), &item));
         let is_patched = self.patches && !self.is_reduced && kind == EventType::Modified && audience == Audience::All;
+        let base = before.filter(|_| is_patched).map(stored);
 
         Some(Change {
             audience,
-            patch: before
-                .filter(|_| is_patched)
-                .and_then(|before| item.patch_of(&stored(before))),
+            patch: base.as_ref().and_then(|base| item.patch_of(base)),
+            base,
             event: event.clone(),
             kind,
             item,

@@ -5,18 +5,15 @@ use super::{
     index::{term_of, terms_of},
     item::Items,
     resumption::MAX_UNKNOWN_REVISIONS,
+    turns::{self, Backlog, Place},
 };
-use sampan_api::Revision;
+use sampan_api::{Revision, watch_delay};
 use sampan_state::Event;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
-
-/// Watches of agents from which on a group pauses between its messages, and the pause for each of them.
-const MIN_PACED: u32 = 64;
-const PAUSE_PER_WATCH: Duration = Duration::from_micros(500);
 
 /// A watch as its dispatcher knows it.
 #[derive(Clone)]
@@ -36,49 +33,63 @@ impl WatchMember {
 struct Group {
     filter: Arc<Filter>,
     /// By [`WatchMember::id`].
-    inboxes: BTreeMap<(Arc<str>, usize), Arc<Inbox>>,
-    /// All members know this revision, or a later one.
+    places: BTreeMap<(Arc<str>, usize), Place>,
+    /// Empty unless the watches take turns.
+    backlog: Backlog,
+    /// All members know this revision or a later one, or will after their turn.
     bookmarked: Revision,
     /// True if a change since then was left out for a member.
     has_skipped: bool,
 }
 
 impl Group {
-    /// A packet costs both sides more than an event does, so frequent changes that go to many nodes share their packets.
-    fn pause(&self) -> Duration {
-        let watches = u32::try_from(self.inboxes.len()).unwrap_or(u32::MAX);
-        let longest_ms = match self.filter.selection.resource.as_str() {
-            _ if watches < MIN_PACED || !self.filter.has_digest => 0,
-            "nodes" => 500,
-            // A pod is stopped 500 ms after its own node has seen it leave the slices.
-            "endpointslices.discovery.k8s.io" => 200,
-            // A pod must not overtake its policies and Services.
-            _ => 0,
-        };
-        (PAUSE_PER_WATCH * watches).min(Duration::from_millis(longest_ms))
-    }
-
     fn deliver(&mut self, changes: &[Arc<Change>], revision: Revision) {
         let for_all = Vec::from_iter(changes.iter().filter(|change| change.audience == Audience::All));
         self.has_skipped |= for_all.len() < changes.len();
+        if self.filter.takes_turns {
+            self.backlog.add(changes);
+            return self.pass_on_if_urgent(revision);
+        }
+
         let for_one = changes.iter().filter(|change| change.audience == Audience::OwnNode);
         let nodes = BTreeSet::from_iter(for_one.map(|change| change.item.node()));
         for &node in &nodes {
             let name = Arc::<str>::from(node);
-            for (_, inbox) in self.inboxes.range((name.clone(), 0)..=(name, usize::MAX)) {
+            for (_, Place { inbox, .. }) in self.places.range((name.clone(), 0)..=(name, usize::MAX)) {
                 inbox
                     .update(|unread| unread.add(changes.iter().filter(|change| change.concerns(Some(node))), revision));
             }
         }
         if !for_all.is_empty() {
-            let pause = self.pause();
-            for (_, inbox) in self.inboxes.iter().filter(|((node, _), _)| !nodes.contains(&**node)) {
-                inbox.update(|unread| {
-                    unread.add(for_all.iter().copied(), revision);
-                    unread.pause = pause;
-                });
+            for (_, place) in self.places.iter().filter(|((node, _), _)| !nodes.contains(&**node)) {
+                place
+                    .inbox
+                    .update(|unread| unread.add(for_all.iter().copied(), revision));
             }
         }
+    }
+
+    fn bookmark(&mut self, revision: Revision) {
+        (self.bookmarked, self.has_skipped) = (revision, false);
+        if self.filter.takes_turns {
+            self.backlog.add_bookmark(revision);
+            return self.pass_on_if_urgent(revision);
+        }
+        for Place { inbox, .. } in self.places.values() {
+            inbox.update(|unread| (unread.revision, unread.has_bookmark) = (revision, true));
+        }
+    }
+
+    /// Gives all watches their turn now, if they are few or the backlog is full.
+    fn pass_on_if_urgent(&mut self, revision: Revision) {
+        if self.places.len() < watch_delay::MIN_NODES || self.backlog.is_full() {
+            self.take_turn(usize::MAX, revision);
+        }
+    }
+
+    fn take_turn(&mut self, size: usize, revision: Revision) {
+        let places = self.places.iter_mut().map(|((node, _), place)| (&**node, place));
+        self.backlog.take_turn(places, size, revision, self.filter.is_reduced);
     }
 }
 
@@ -87,6 +98,8 @@ pub struct Groups {
     by_term: HashMap<u64, Vec<Group>>,
     /// True if a group has skipped a change since the last bookmarks.
     pub has_skipped: bool,
+    /// True if a watch may be waiting for its turn.
+    pub has_backlog: bool,
 }
 
 impl Groups {
@@ -96,14 +109,17 @@ impl Groups {
 
     /// Adds a watch at a revision. Returns the filter of its group if that has other members.
     pub fn add(&mut self, member: &WatchMember, revision: Revision) -> Option<Arc<Filter>> {
+        let inbox = member.inbox.clone();
+        let place = Place { inbox, revision };
         let groups = self.by_term.entry(term_of(&member.filter.selection)).or_default();
         if let Some(group) = groups.iter_mut().find(|group| group.filter == member.filter) {
-            group.inboxes.insert(member.id(), member.inbox.clone());
+            group.places.insert(member.id(), place);
             return Some(group.filter.clone());
         }
         groups.push(Group {
             filter: member.filter.clone(),
-            inboxes: BTreeMap::from([(member.id(), member.inbox.clone())]),
+            places: BTreeMap::from([(member.id(), place)]),
+            backlog: Backlog::default(),
             bookmarked: revision,
             has_skipped: false,
         });
@@ -117,8 +133,8 @@ impl Groups {
             return;
         };
         groups.retain_mut(|group| {
-            group.inboxes.remove(&id);
-            !group.inboxes.is_empty()
+            group.places.remove(&id);
+            !group.places.is_empty()
         });
         if groups.is_empty() {
             self.by_term.remove(&term);
@@ -142,7 +158,18 @@ impl Groups {
             if let Some(groups) = self.by_term.get_mut(&term) {
                 groups[at].deliver(&changes, revision);
                 self.has_skipped |= groups[at].has_skipped;
+                self.has_backlog |= !groups[at].backlog.is_empty();
             }
+        }
+    }
+
+    /// Brings the next watches of each group with a backlog to a revision, up to which all events were delivered.
+    pub fn take_turns(&mut self, revision: Revision, longest_round: Duration) {
+        self.has_backlog = false;
+        let groups = self.by_term.values_mut().flatten();
+        for group in groups.filter(|group| !group.backlog.is_empty()) {
+            group.take_turn(turns::size(group.places.len(), longest_round), revision);
+            self.has_backlog |= !group.backlog.is_empty();
         }
     }
 
@@ -157,53 +184,14 @@ impl Groups {
                 is_periodic
             };
             if is_due {
-                (group.bookmarked, group.has_skipped) = (revision, false);
-                for inbox in group.inboxes.values() {
-                    inbox.update(|unread| (unread.revision, unread.has_bookmark) = (revision, true));
-                }
+                group.bookmark(revision);
+                self.has_backlog |= !group.backlog.is_empty();
             }
         }
     }
 
     pub fn update_all(&self, change: fn(&mut Unread)) {
-        let inboxes = self.by_term.values().flatten().flat_map(|group| group.inboxes.values());
-        inboxes.for_each(|inbox| inbox.update(change));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use futures::FutureExt;
-    use sampan_api::{Key, Selection};
-    use sampan_state::EventKind;
-
-    fn pause_ms(resource: &str, watches: usize) -> u128 {
-        let filter = Arc::new(Filter {
-            selection: Selection::of(resource),
-            has_digest: true,
-            ..Filter::default()
-        });
-        let (mut groups, inbox) = (Groups::default(), Arc::<Inbox>::default());
-        for number in 0..watches {
-            let (filter, node, inbox) = (filter.clone(), number.to_string().into(), inbox.clone());
-            groups.add(&WatchMember { filter, node, inbox }, 0);
-        }
-        let event = Event {
-            cause: Default::default(),
-            kind: EventKind::Added,
-            revision: 1,
-            key: Key::new(resource, "", "a"),
-            object: Arc::default(),
-            previous: None,
-        };
-        groups.deliver(&[Arc::new(event)], 1);
-        inbox.take().now_or_never().unwrap().pause.as_millis()
-    }
-
-    #[test]
-    fn only_large_groups_pause_and_never_those_of_policies() {
-        assert_eq!([10, 100, 2000].map(|watches| pause_ms("nodes", watches)), [0, 50, 500]);
-        assert_eq!(pause_ms("networkpolicies.networking.k8s.io", 2000), 0);
+        let places = self.by_term.values().flatten().flat_map(|group| group.places.values());
+        places.for_each(|place| place.inbox.update(change));
     }
 }

@@ -61,12 +61,10 @@ impl Item {
     }
 
     pub fn message(&self, is_reduced: bool) -> rpc::Object {
-        let json = self.json(is_reduced).clone();
-        self.count_sent(json.len());
         rpc::Object {
             key: Some((&self.key).into()),
             revision: self.revision,
-            json,
+            json: self.json(is_reduced).clone(),
         }
     }
 
@@ -78,8 +76,8 @@ impl Item {
         (patch.len() < json.len() && *uid == before.object.metadata.uid).then(|| patch.into())
     }
 
-    pub fn count_sent(&self, bytes: usize) {
-        metrics::EVENTS.add([&self.key.resource], 1);
+    pub fn count_sent(&self, objects: usize, bytes: usize) {
+        metrics::EVENTS.add([&self.key.resource], objects as u64);
         metrics::BYTES.add([&self.key.resource], bytes as u64);
     }
 

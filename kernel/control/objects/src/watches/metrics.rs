@@ -9,7 +9,7 @@ pub static STARTS: Counter<2> = Counter::new(
 pub static EVENTS: Counter<1> = Counter::new("sampan_watch_events_total", "Objects sent by watches", ["resource"]);
 pub static BYTES: Counter<1> = Counter::new(
     "sampan_watch_bytes_total",
-    "Bytes of JSON sent by watches",
+    "Bytes of the objects that watches have sent, after any compression",
     ["resource"],
 );
 pub static ENCODINGS: Counter<1> = Counter::new(

@@ -5,14 +5,16 @@ use super::{
     groups::WatchMember,
     item::Items,
     metrics,
+    pages::Pages,
     projection::Projection,
-    queue::{Queue, Queued},
+    queue::{Message, Queue},
     resumption,
     shared_resumptions::SharedResumptions,
     start::Start,
+    turns,
     watcher::{Conversion, First, Watcher, authorize},
 };
-use futures::{StreamExt, TryStreamExt, future::OptionFuture, stream::BoxStream};
+use futures::{StreamExt, future::OptionFuture, stream::BoxStream};
 use sampan_api::{ApiError, FieldSelector, Reason, Selection, rpc, uid_digest::UidDigest};
 use sampan_auth::{
     authorization::{self, Visibility},
@@ -39,6 +41,7 @@ pub struct Watches {
     opening: Semaphore,
     node_items: Arc<Items>,
     recent_items: Arc<Items>,
+    pages: Arc<Pages>,
     resumptions: SharedResumptions,
 }
 
@@ -52,6 +55,7 @@ impl Watches {
             opening: Semaphore::new(MAX_OPENING),
             node_items: Arc::new(Items::new(NODE_CACHE_BYTES)),
             recent_items: Arc::new(Items::new(RECENT_CACHE_BYTES)),
+            pages: Arc::default(),
             resumptions: SharedResumptions::default(),
         }
     }
@@ -60,6 +64,7 @@ impl Watches {
     pub fn clear_caches(&self) {
         self.node_items.clear();
         self.recent_items.clear();
+        self.pages.clear();
         self.resumptions.clear();
     }
 
@@ -78,15 +83,8 @@ impl Watches {
         let is_node = who.node().is_some();
         let _permit = OptionFuture::from(is_node.then(|| self.opening.acquire())).await;
 
-        let filter = Arc::new(Filter {
-            is_reduced: authorize(who, selection, &self.replica.snapshot())? != Visibility::Whole,
-            selection: selection.clone(),
-            projection: Projection::parse(&request.fields)?.omitting_revision(request.patches),
-            patches: request.patches && conversion.is_none(),
-            has_digest: request.digest.is_some() && conversion.is_none(),
-        });
-
         let is_stored = conversion.is_none();
+        let filter = Arc::new(self.filter(who, selection, request, is_stored)?);
         let member = WatchMember {
             filter: if is_stored {
                 filter.clone()
@@ -119,6 +117,8 @@ impl Watches {
             conversion,
             subscription,
             items: items.clone(),
+            pages: self.pages.clone(),
+            takes_batches: request.batches,
             events,
             replica: self.replica.clone(),
             // Each watch polls a token of its own, so that they do not wait for one lock.
@@ -127,11 +127,30 @@ impl Watches {
 
         let stop = watcher.serving.clone().drop_guard();
         tokio::spawn(async move { watcher.events.end(watcher.run(first, revision).await) });
-        let encode = move |event: Queued| {
+        let encode = move |message: Result<Message, ApiError>| {
             let _held = &stop;
-            event.encode()
+            message?.encode()
         };
-        Ok(receiver.map_ok(encode).boxed())
+        Ok(receiver.map(encode).boxed())
+    }
+
+    fn filter(
+        &self,
+        who: &Identity,
+        selection: &Selection,
+        request: &rpc::WatchRequest,
+        is_stored: bool,
+    ) -> Result<Filter, ApiError> {
+        let has_digest = request.digest.is_some() && is_stored;
+        let is_of_all_nodes = who.node().is_some() && selection.fields.name().is_none();
+        Ok(Filter {
+            is_reduced: authorize(who, selection, &self.replica.snapshot())? != Visibility::Whole,
+            selection: selection.clone(),
+            projection: Projection::parse(&request.fields)?.omitting_revision(request.patches),
+            patches: request.patches && is_stored,
+            has_digest,
+            takes_turns: has_digest && is_of_all_nodes && turns::RESOURCES.contains(&selection.resource.as_str()),
+        })
     }
 }
 

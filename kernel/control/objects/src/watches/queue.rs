@@ -1,8 +1,7 @@
 //! The queue of a watch, bounded in events and bytes. Its events are encoded when the client reads them.
-use super::item::Item;
-use bytes::Bytes;
+use super::batch::{Batch, Queued};
 use futures::{Stream, StreamExt, channel::mpsc};
-use sampan_api::{ApiError, Revision, rpc};
+use sampan_api::{ApiError, rpc};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -11,50 +10,30 @@ const MAX_EVENTS: u32 = 256;
 /// Bytes of the queued objects, which stay in memory after the history has dropped them. A larger object is queued alone.
 const MAX_BYTES: u32 = 2 << 20;
 
-pub struct Queued {
-    pub kind: rpc::EventType,
-    /// None for a bookmark.
-    pub item: Option<Arc<Item>>,
-    /// It is sent instead of the item.
-    pub patch: Option<Bytes>,
-    pub revision: Revision,
-    /// True if the client gets only the parts that the network needs.
-    pub is_reduced: bool,
-    /// True if more events of the same plan follow.
-    pub continues: bool,
+pub enum Message {
+    Event(Queued),
+    Batch(Arc<Batch>),
 }
 
-impl Queued {
-    pub fn bookmark(revision: Revision) -> Self {
-        Queued {
-            kind: rpc::EventType::Bookmark,
-            item: None,
-            patch: None,
-            revision,
-            is_reduced: false,
-            continues: false,
+impl Message {
+    fn bytes(&self) -> usize {
+        match self {
+            Message::Event(event) => event.bytes(),
+            Message::Batch(batch) => batch.bytes,
         }
     }
 
-    pub fn encode(self) -> rpc::WatchEvent {
-        let object = self.item.and_then(|item| match &self.patch {
-            Some(patch) => {
-                item.count_sent(patch.len());
-                None
-            }
-            None => Some(item.message(self.is_reduced)),
-        });
-        rpc::WatchEvent {
-            r#type: self.kind.into(),
-            object,
-            patch: self.patch.unwrap_or_default(),
-            revision: self.revision,
-            continues: self.continues,
+    /// # Errors
+    /// Those of [`Batch::send`].
+    pub fn encode(self) -> Result<rpc::WatchEvent, ApiError> {
+        match self {
+            Message::Event(event) => Ok(event.send()),
+            Message::Batch(batch) => batch.send(),
         }
     }
 }
 
-type Entry = Result<(Queued, OwnedSemaphorePermit), ApiError>;
+type Entry = Result<(Message, OwnedSemaphorePermit), ApiError>;
 
 /// The sending side of a queue.
 pub struct Queue {
@@ -65,23 +44,22 @@ pub struct Queue {
 
 impl Queue {
     /// Creates a queue and its receiving side.
-    pub fn open() -> (Self, impl Stream<Item = Result<Queued, ApiError>>) {
+    pub fn open() -> (Self, impl Stream<Item = Result<Message, ApiError>>) {
         let (events, receiver) = mpsc::unbounded::<Entry>();
         let bytes = Arc::new(Semaphore::new(MAX_BYTES as usize));
         let received = receiver.map(|item| item.map(|(event, _permit)| event));
         (Queue { events, bytes }, received)
     }
 
-    /// Waits for room, and queues an event. Returns false if the client is gone.
-    pub async fn send(&self, event: Queued) -> bool {
-        let bytes = event.item.as_ref().map_or(0, |item| item.bytes);
-        let bytes = u32::try_from(bytes)
+    /// Waits for room, and queues a message. Returns false if the client is gone.
+    pub async fn send(&self, message: Message) -> bool {
+        let bytes = u32::try_from(message.bytes())
             .unwrap_or(MAX_BYTES)
             .clamp(MAX_BYTES / MAX_EVENTS, MAX_BYTES);
         let Ok(permit) = self.bytes.clone().acquire_many_owned(bytes).await else {
             return false;
         };
-        self.events.unbounded_send(Ok((event, permit))).is_ok()
+        self.events.unbounded_send(Ok((message, permit))).is_ok()
     }
 
     /// Queues the error that ends the watch.
@@ -92,7 +70,7 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::item::Item, *};
     use futures::FutureExt;
     use sampan_api::{Key, Object};
 
@@ -106,7 +84,7 @@ mod tests {
         };
         let (queue, received) = Queue::open();
         let mut received = Box::pin(received);
-        let send = || queue.send(event()).now_or_never();
+        let send = || queue.send(Message::Event(event())).now_or_never();
         assert_eq!([send(), send(), send()], [Some(true), Some(true), None]);
         assert!(received.next().now_or_never().is_some());
         assert_eq!(send(), Some(true));

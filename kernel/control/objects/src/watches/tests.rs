@@ -1,11 +1,15 @@
 //! Tests of watches on a replica: a client's objects equal the state after any cuts and restarts.
+mod turns;
+
 use super::{Watches, projection::Projection};
 use futures::{StreamExt, stream::BoxStream};
+use prost::Message;
 use sampan_api::{
     Key, Object, Operation, Plan, Reason, Revision, Selection, Write,
     plan::Deletion,
     rpc::{self, EventType},
-    uid_digest::UidDigest,
+    uid_digest::{self, UidDigest},
+    watch_patch,
 };
 use sampan_auth::{
     authorization::Visibility,
@@ -14,7 +18,10 @@ use sampan_auth::{
 use sampan_replica::{CHECKPOINTS, ReplicaConfig, ReplicaHandle, write_checkpoint};
 use sampan_state::{Header, Snapshot, Store, skip_used_revisions};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 use test_support::seeded::Random;
 
 struct Server {
@@ -95,17 +102,23 @@ fn entry(json: &[u8]) -> (String, Value) {
     (object.metadata.uid.clone(), object.to_value())
 }
 
-/// A node's watch of pods.
+/// A node's watch.
 struct Client {
-    node: &'static str,
+    node: String,
     selection: Selection,
     request: rpc::WatchRequest,
     events: Option<BoxStream<'static, Result<rpc::WatchEvent, sampan_api::ApiError>>>,
     objects: BTreeMap<String, Value>,
+    /// The batches that have come, and the rest of the last.
+    batches: Vec<bytes::Bytes>,
+    unread: VecDeque<rpc::WatchEvent>,
+    /// The bases of patches, by the hash of the uid.
+    texts: BTreeMap<u64, bytes::Bytes>,
 }
 
 impl Client {
-    fn new(node: &'static str, [namespace, labels, fields]: [&str; 3], paths: &[&str]) -> Self {
+    /// Selects pods.
+    fn new(node: &str, [namespace, labels, fields]: [&str; 3], paths: &[&str]) -> Self {
         let selection = rpc::Selection {
             resource: "pods".to_owned(),
             namespace: namespace.to_owned(),
@@ -114,7 +127,7 @@ impl Client {
         };
         let fields = paths.iter().map(|&path| path.to_owned()).collect();
         Client {
-            node,
+            node: node.to_owned(),
             selection: Selection::try_from(&selection).unwrap(),
             request: rpc::WatchRequest {
                 fields,
@@ -123,6 +136,9 @@ impl Client {
             },
             events: None,
             objects: BTreeMap::new(),
+            batches: Vec::new(),
+            unread: VecDeque::new(),
+            texts: BTreeMap::new(),
         }
     }
 
@@ -139,15 +155,43 @@ impl Client {
             opened = server.watches.open(&who, &self.selection, &self.request, None).await;
         }
         self.events = Some(opened.unwrap());
+        self.unread.clear();
         !is_expired
+    }
+
+    /// Returns the next event, with an object in place of a patch.
+    async fn next(&mut self) -> rpc::WatchEvent {
+        if self.unread.is_empty() {
+            let next = tokio::time::timeout(Duration::from_secs(50), self.events.as_mut().unwrap().next());
+            let message = next.await.unwrap().unwrap().unwrap();
+            if message.batch.is_empty() {
+                self.unread.push_back(message);
+            } else {
+                let plain = zstd::decode_all(&message.batch[..]).unwrap();
+                self.unread.extend(rpc::WatchBatch::decode(&plain[..]).unwrap().events);
+                self.batches.push(message.batch);
+            }
+        }
+
+        let mut event = self.unread.pop_front().unwrap();
+        if let Some(uid) = watch_patch::target(&event.patch) {
+            event.object = Some(rpc::Object {
+                json: watch_patch::apply(&self.texts[&uid], &event.patch).unwrap().into(),
+                ..Default::default()
+            });
+        }
+        if let Some(object) = &event.object {
+            let uid = uid_digest::hash(&entry(&object.json).0);
+            self.texts.insert(uid, object.json.clone());
+        }
+        event
     }
 
     /// Reads a list, a revision or a bookmark, compares the result with the state then, and returns the objects that came.
     async fn read(&mut self, server: &Server) -> Vec<rpc::Object> {
         let mut received = Vec::new();
         loop {
-            let next = tokio::time::timeout(Duration::from_secs(50), self.events.as_mut().unwrap().next());
-            let event = next.await.unwrap().unwrap().unwrap();
+            let event = self.next().await;
             if let Some(object) = &event.object {
                 let (uid, value) = entry(&object.json);
                 let before = match event.r#type() {
@@ -176,7 +220,11 @@ impl Client {
 
     /// Selects without an index.
     fn expected(&self, state: &Snapshot) -> BTreeMap<String, Value> {
-        let (all, visibility) = (Selection::of("pods"), Visibility::OfNode(self.node.to_owned()));
+        let all = Selection::of(&self.selection.resource);
+        let visibility = match all.resource.as_str() {
+            "pods" | "nodes" => Visibility::OfNode(self.node.clone()),
+            _ => Visibility::Whole,
+        };
         let projection = Projection::parse(&self.request.fields).unwrap();
         let selected = state.list(&all).filter(|(key, pod)| self.selection.matches(key, pod));
         selected
@@ -215,6 +263,7 @@ async fn the_objects_of_a_client_equal_the_state_after_any_cuts_and_restarts() {
                 Client::new(node, ["", "app!=y", ""], &["status.message", "metadata.labels"]),
             ] {
                 client.request.digest = digest;
+                client.request.batches = node == "n1";
                 clients.push(client);
             }
         }

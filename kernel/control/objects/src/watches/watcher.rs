@@ -1,11 +1,14 @@
 //! The task of one watch: sends what its client lacks, then the changes in its inbox, for as long as the client has the right.
 use super::{
     Objects,
+    batch::{Batch, Queued},
+    difference::Difference,
     dispatcher::{Subscription, interrupted},
     filter::{Change, Filter},
     inbox::Unread,
     item::{Item, Items},
-    queue::{Queue, Queued},
+    pages::{self, Pages},
+    queue::{Message, Queue},
     start::Start,
 };
 use futures::{
@@ -63,6 +66,8 @@ pub struct Watcher {
     pub conversion: Option<Box<dyn Conversion>>,
     pub subscription: Subscription,
     pub items: Arc<Items>,
+    pub pages: Arc<Pages>,
+    pub takes_batches: bool,
     pub events: Queue,
     pub replica: ReplicaHandle,
     /// Cancelled when the server stops, or the client is gone.
@@ -115,19 +120,22 @@ impl Watcher {
         let Filter {
             selection, projection, ..
         } = &*self.filter;
+        // Only nodes list the same objects at the same time.
+        if start.shared.is_some() && self.who.node().is_some() && self.conversion.is_none() {
+            for objects in pages::split(start.list(selection)) {
+                let page = self.pages.get(&self.filter, &objects, &self.items);
+                self.send_batches(&page.batches, start.state.revision()).await?;
+            }
+            return Ok(());
+        }
+
         let objects: Box<dyn Iterator<Item = _> + Send + '_> = match &self.conversion {
             Some(conversion) => Box::new(conversion.list(selection, &start.state).await?.into_iter()),
             None => start.list(selection),
         };
-        // Only nodes list the same objects at the same time.
-        let is_shared = start.shared.is_some() && self.who.node().is_some();
         for (key, object) in objects {
             let revision = object.metadata.resource_version;
-            let item = if is_shared {
-                self.items.get(&key, &object, revision, projection)
-            } else {
-                Item::new(key, object, revision, projection)
-            };
+            let item = Item::new(key, object, revision, projection);
             self.send(self.queued(EventType::Added, item, revision), start.state.revision())
                 .await?;
         }
@@ -152,6 +160,9 @@ impl Watcher {
             self.send_events(events).await?;
         } else {
             self.send_changes(unread.changes).await?;
+            for difference in unread.differences {
+                self.send_difference(&difference).await?;
+            }
         }
 
         if unread.has_bookmark {
@@ -160,9 +171,6 @@ impl Watcher {
         if unread.is_closed {
             // A new reader returns the reason.
             return Err(self.resumable(self.replica.watch(revision).err().unwrap_or_else(interrupted)));
-        }
-        if !unread.pause.is_zero() {
-            tokio::time::sleep(unread.pause).await;
         }
         Ok(())
     }
@@ -201,6 +209,33 @@ impl Watcher {
         Ok(())
     }
 
+    async fn send_difference(&self, difference: &Difference) -> Result<(), ApiError> {
+        if self.is_reauthorized {
+            self.check_rights()?;
+        }
+        let node = self.who.node();
+        for event in &difference.of_own_nodes {
+            if event.is_reduced_of(node) {
+                self.send(event.clone().for_node(node), difference.revision).await?;
+            }
+        }
+        self.send_batches(&difference.batches, difference.revision).await
+    }
+
+    async fn send_batches(&self, batches: &[Arc<Batch>], revision: Revision) -> Result<(), ApiError> {
+        let node = self.who.node();
+        for batch in batches {
+            if self.takes_batches && batch.suits(node) {
+                self.send_message(Message::Batch(batch.clone()), revision).await?;
+                continue;
+            }
+            for event in &batch.events {
+                self.send(event.clone().for_node(node), revision).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Roles can be taken away, and a node's right to a Secret ends with its last pod that names it.
     fn check_rights(&self) -> Result<(), ApiError> {
         let visibility = authorize(&self.who, &self.filter.selection, &self.replica.snapshot())?;
@@ -224,9 +259,13 @@ impl Watcher {
         }
     }
 
-    /// Queues an event of the state at a revision.
     async fn send(&self, event: Queued, revision: Revision) -> Result<(), ApiError> {
-        let mut sending = pin!(self.events.send(event));
+        self.send_message(Message::Event(event), revision).await
+    }
+
+    /// Queues a message about the state at a revision.
+    async fn send_message(&self, message: Message, revision: Revision) -> Result<(), ApiError> {
+        let mut sending = pin!(self.events.send(message));
         // Most events find room, and need no timer.
         let mut sent = sending.as_mut().now_or_never();
         while sent.is_none() {

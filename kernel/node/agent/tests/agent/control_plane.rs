@@ -433,6 +433,7 @@ impl rpc::objects_server::Objects for Service {
         let (events, stream) = tokio::sync::mpsc::channel(64);
         let (state, mut changed) = (self.state.clone(), self.changed.subscribe());
         let event = |kind: rpc::EventType, key: &Key, object: &Object, revision| rpc::WatchEvent {
+            batch: Default::default(),
             patch: Default::default(),
             r#type: kind.into(),
             object: Some(rpc::Object::new(key, object)),
@@ -452,6 +453,7 @@ impl rpc::objects_server::Objects for Service {
                     initial.extend(all.map(|(key, object)| event(rpc::EventType::Added, key, object, after)));
                     let bookmark = rpc::EventType::Bookmark.into();
                     initial.push(rpc::WatchEvent {
+                        batch: Default::default(),
                         patch: Default::default(),
                         r#type: bookmark,
                         object: None,

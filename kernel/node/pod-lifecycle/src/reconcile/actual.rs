@@ -20,6 +20,8 @@ pub struct Actual {
     pub initialized: bool,
     /// The pod's place among the endpoints of Services, from which new connections may come.
     pub endpoint: Endpoint,
+    /// Time by which one node may get a change of the EndpointSlices later than another; 0 in a small cluster.
+    pub watch_delay: Millis,
     /// Known only for an endpoint that is being stopped, and that has a network of its own.
     pub accepted: Option<Accepted>,
     /// The pod is dormant, and its running container has no process.

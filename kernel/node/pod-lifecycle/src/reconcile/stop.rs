@@ -169,12 +169,21 @@ pub(super) fn stop_one(
 fn signal_time(actual: &Actual) -> Millis {
     let Some(stop) = &actual.stop else { return 0 };
     let unlisted = match actual.endpoint {
-        Endpoint::Absent => return 0,
+        Endpoint::Absent => return unseen_listing_end(actual).min(stop.slices_by),
         Endpoint::Ready => stop.slices_by,
-        Endpoint::Removed { at } => stop.slices_by.min(at + DATAPATH_DELAY),
+        Endpoint::Removed { at } => stop.slices_by.min(at + actual.watch_delay + DATAPATH_DELAY),
     };
     let quiet = actual.accepted.map_or(0, |accepted| accepted.at + DATAPATH_DELAY);
     unlisted.max(quiet).min(stop.signal_by)
+}
+
+/// Returns until when other nodes may use a pod that has just become ready, although this node has not seen it listed. One delay
+/// is that of the listing here, and the other that of its end there.
+fn unseen_listing_end(actual: &Actual) -> Millis {
+    match actual.conditions.get("Ready") {
+        Some((true, since)) if actual.watch_delay > 0 => since + 2 * actual.watch_delay + DATAPATH_DELAY,
+        _ => 0,
+    }
 }
 
 /// Sends the stop signals that are due. The sidecars of a pod that stops get theirs last, in reverse order.

@@ -233,6 +233,7 @@ impl PodController {
 
         entry.actual.wall = self.offsets.wall;
         entry.actual.max_restart_delay = self.node.config.max_restart_delay.map(|most| most.as_secs() * 1000);
+        entry.actual.watch_delay = self.node.plane.watch_counts().delay_ms();
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
         entry.actual.is_asleep = self.node.keepers.is_asleep(uid);
         let accepted = || accepted_connections(&self.node, &entry.desired);

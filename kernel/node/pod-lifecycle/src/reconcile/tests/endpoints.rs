@@ -31,6 +31,26 @@ fn an_endpoint_is_stopped_when_no_node_sends_connections_to_it_any_more() {
 }
 
 #[test]
+fn in_a_large_cluster_the_stop_waits_for_the_nodes_that_get_the_slices_later() {
+    let mut fixture = endpoint();
+    fixture.actual.watch_delay = 1000;
+    assert!(fixture.delete(30).is_empty());
+    assert!(leave(&mut fixture).is_empty());
+    assert!(fixture.after(1499).is_empty());
+    assert_eq!(fixture.after(1), [Action::Stop { index: 0 }]);
+
+    // Other nodes may know as an endpoint what this one does not, but only a pod that has just become ready.
+    for (age, wait) in [(100, 1000), (1100, 0)] {
+        let mut fixture = Fixture::new(simple("Always"));
+        fixture.settle();
+        fixture.actual.watch_delay = 300;
+        fixture.now = fixture.actual.conditions["Ready"].1 + age;
+        assert_eq!(fixture.delete(30).is_empty(), wait > 0);
+        assert!(wait == 0 || fixture.wake_at == Some(fixture.now + wait));
+    }
+}
+
+#[test]
 fn the_wait_is_short_even_if_the_slices_do_not_change() {
     for (grace, wait) in [(30, 2000), (4, 2000), (1, 500)] {
         let mut fixture = endpoint();
