@@ -15,6 +15,7 @@ use crate::{
     pod_routes::PodRoutes,
     tampering::Suspect,
 };
+use imbl::OrdSet;
 use ipnet::Ipv4Net;
 use sampan_api::{dual_stack::ClusterRanges, failures::Failure};
 use sampan_data_plane::DataPlane;
@@ -290,9 +291,9 @@ impl HostNetwork {
     }
 
     /// Sets the sockets whose connections are never redirected.
-    pub fn set_listeners(&mut self, listeners: BTreeSet<Listener>) {
+    pub fn set_listeners(&mut self, listeners: BTreeSet<Listener>, remote: OrdSet<FrontendKey>) {
         let Some(kernel) = &mut self.kernel else { return };
-        if let Err(error) = kernel.set_listeners(listeners) {
+        if let Err(error) = kernel.set_listeners(listeners, remote) {
             tracing::error!(%error, "cannot exempt this node's ports from redirection: will retry");
             self.stale = true;
         }

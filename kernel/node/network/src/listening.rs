@@ -28,11 +28,8 @@ pub enum ListenerOwner {
     Ingress,
     Dns,
     Metrics,
-    /// The servers of the cluster, and the overlays of other nodes.
+    /// The servers of the cluster.
     Servers,
-    Peers,
-    /// The ports that other nodes list, and the Kubernetes API of the servers.
-    Machines,
 }
 
 impl ListenerOwner {
@@ -44,11 +41,7 @@ impl ListenerOwner {
             ListenerOwner::Agent => Some("agent"),
             ListenerOwner::Overlay => Some("overlay"),
             ListenerOwner::Ingress => Some("ingress"),
-            ListenerOwner::Dns
-            | ListenerOwner::Metrics
-            | ListenerOwner::Servers
-            | ListenerOwner::Peers
-            | ListenerOwner::Machines => None,
+            ListenerOwner::Dns | ListenerOwner::Metrics | ListenerOwner::Servers => None,
         }
     }
 }

@@ -166,12 +166,15 @@ impl OverlaySetup {
         self.gateway.as_ref().map_or(Ok(()), Gateway::repair)
     }
 
-    pub fn set_peers(&self, peers: &[Peer]) {
+    /// Sets or removes peers by name. With `is_whole` it removes all others.
+    pub fn set_peers(&self, peers: &[(String, Option<Peer>)], is_whole: bool) {
         let mut changes = Changes::default();
-        changes.clear::<Peers>();
-        peers
-            .iter()
-            .for_each(|peer| changes.set::<Peers>(&peer.name, Some(peer)));
+        if is_whole {
+            changes.clear::<Peers>();
+        }
+        for (name, peer) in peers {
+            changes.set::<Peers>(name, peer.as_ref());
+        }
         self.data_plane.commit(changes);
     }
 }

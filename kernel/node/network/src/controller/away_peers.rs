@@ -74,11 +74,12 @@ mod tests {
             let overlay = &network.overlay;
             let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
             let (name, address) = ("ready".to_owned(), silent.local_addr().unwrap());
-            overlay.set_peers(&[Peer {
-                name,
+            let peer = Peer {
+                name: name.clone(),
                 address,
                 ranges: vec!["10.42.2.0/24".parse().unwrap()],
-            }]);
+            };
+            overlay.set_peers(&[(name, Some(peer))], false);
             test_support::until!(data_plane.overlay().peers.len() == 1,
                 within TIMEOUT, every 5 ms, "the overlay does not start");
             let (sender, mut receiver) = mpsc::channel(1);
@@ -87,7 +88,7 @@ mod tests {
                 receiver.try_recv().unwrap()
             };
             assert!(away().contains("ready"));
-            overlay.set_peers(&[]);
+            overlay.set_peers(&[], true);
             assert!(away().is_empty());
         });
     }

@@ -25,7 +25,6 @@ use crate::{
     host_ports,
     ingress::{gateway_sockets::GatewaySockets, ports::IngressPorts, routes::IngressRoutes, server::IngressListeners},
     interfaces::Addresses,
-    listening::ListenerOwner,
     local_pod::LocalPod,
     metrics::{self, NetworkMetrics},
     node_ports::NodePorts,
@@ -398,20 +397,23 @@ impl NetworkController {
             return;
         }
 
-        let of_slots = self.slots.sums().map(|(_, datapath)| datapath);
-        let peers = self.peers.changed(of_slots, ops);
+        let of_slots = Vec::from_iter(self.slots.sums().map(|(_, datapath)| datapath));
+        let peers = self.peers.changed(&of_slots, ops);
+        if let Some(peers) = &peers {
+            self.listeners.change_remote(&peers.sockets);
+        }
         if let Some(ports) = self.machine_ports.changed(&self.objects) {
-            self.listeners.set(ListenerOwner::Machines, ports);
+            self.listeners.change_remote(&ports);
             self.persister.changed();
         }
-        if let Some(listeners) = self.listeners.changed(peers.as_deref()) {
-            self.host_network.set_listeners(listeners);
+        if let Some((listeners, remote)) = self.listeners.changed() {
+            self.host_network.set_listeners(listeners, remote);
         }
 
         let whole = || self.avoidance.of_datapath(sum(&self.host_ports, &self.slots));
         self.host_network.settle(&self.avoidance.of_ops(ops), whole);
-        if let Some(peers) = peers {
-            self.host_network.overlay.set_peers(&peers);
+        if let Some(changed) = peers {
+            self.host_network.overlay.set_peers(&changed.peers, changed.is_whole);
             self.direct_routes.routes_changed();
         }
         self.probe_direct_routes();

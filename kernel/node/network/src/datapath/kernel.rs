@@ -51,6 +51,8 @@ pub struct KernelDatapath {
     routes: Routes,
     pub(super) state: State,
     pub(super) listeners: BTreeSet<Listener>,
+    /// The further addresses and ports that are reserved, on other machines.
+    remote: OrdSet<FrontendKey>,
     connections: Connections,
     pub(super) known: Option<TableState>,
 }
@@ -78,6 +80,7 @@ impl KernelDatapath {
             routes: Routes::open(&settings)?,
             state: State::default(),
             listeners: BTreeSet::new(),
+            remote: OrdSet::new(),
             connections: Connections::default(),
             known: None,
             settings,
@@ -412,12 +415,18 @@ fn after(generation: u32) -> u32 {
 }
 
 impl KernelDatapath {
-    /// Sets the sockets whose connections are never redirected. Lists the machine's addresses each time.
+    /// Sets the sockets, and the addresses and ports of other machines, whose connections are never redirected. Lists the machine's
+    /// addresses each time.
     ///
     /// # Errors
     /// If the kernel refuses. The next [`KernelDatapath::replace`] tries it again.
-    pub fn set_listeners(&mut self, listeners: BTreeSet<Listener>) -> Result<ChangeResult, DatapathError> {
+    pub fn set_listeners(
+        &mut self,
+        listeners: BTreeSet<Listener>,
+        remote: OrdSet<FrontendKey>,
+    ) -> Result<ChangeResult, DatapathError> {
         self.listeners = listeners;
+        self.remote = remote;
         if self.known.is_none() {
             // There is no table yet. The first one will include them.
             return Ok(ChangeResult::default());
@@ -430,7 +439,7 @@ impl KernelDatapath {
     }
 
     pub(super) fn reserved(&self) -> Result<OrdSet<FrontendKey>, DatapathError> {
-        keys(&self.listeners).map_err(DatapathError::step("list the machine's addresses"))
+        keys(&self.listeners, self.remote.clone()).map_err(DatapathError::step("list the machine's addresses"))
     }
 
     /// Returns whether connections to this address and port are never redirected.

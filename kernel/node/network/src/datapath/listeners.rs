@@ -11,16 +11,15 @@ use super::{
     service_chains::ConnectionOrigin,
     services::{Elements, FrontendState, Frontends, bytes, differ, family},
 };
-use imbl::OrdSet;
+use imbl::{OrdSet, ordset::DiffItem};
 use sampan_node_plugins::network::{Address, Destination, Family, FrontendKey, Protocol};
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 /// A listening socket. The unspecified address stands for all addresses of this machine.
 pub type Listener = (SocketAddr, Protocol);
 
-/// Returns the addresses and ports that these sockets reserve.
-pub(super) fn keys(listeners: &BTreeSet<Listener>) -> io::Result<OrdSet<FrontendKey>> {
-    let mut keys = OrdSet::new();
+/// Adds the addresses and ports that these sockets reserve to `keys`.
+pub(super) fn keys(listeners: &BTreeSet<Listener>, mut keys: OrdSet<FrontendKey>) -> io::Result<OrdSet<FrontendKey>> {
     let is_everywhere = |(at, _): &&Listener| at.ip().is_unspecified();
     let own = if listeners.iter().any(|listener| is_everywhere(&listener)) {
         own_addresses()?
@@ -54,8 +53,7 @@ impl Frontends {
     pub(super) fn reserve(&mut self, reserved: &OrdSet<FrontendKey>, changes: &mut Changes) {
         let before = std::mem::replace(&mut self.reserved, reserved.clone());
         changes.clear_origin();
-        let gone = before.iter().filter(|key| !reserved.contains(*key));
-        for key in gone.chain(reserved.iter().filter(|key| !before.contains(*key))) {
+        for DiffItem::Add(key) | DiffItem::Remove(key) in before.diff(reserved) {
             let wanted = self
                 .all
                 .get(key)

@@ -1,6 +1,6 @@
 //! Routes to other nodes' pods and to further cluster IPs. All lead into the overlay's interface, and the overlay selects the node.
 use super::{DatapathError, settings::Settings};
-use imbl::OrdSet;
+use imbl::{OrdSet, ordset::DiffItem};
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
@@ -46,8 +46,14 @@ impl Routes {
         if old.ptr_eq(new) || self.overlay.is_none() {
             return Ok(undo);
         }
-        let fresh: Vec<Range> = new.iter().filter(|range| !old.contains(*range)).copied().collect();
-        let gone: Vec<Range> = old.iter().filter(|range| !new.contains(*range)).copied().collect();
+        let mut fresh = Vec::new();
+        let mut gone = Vec::new();
+        for item in old.diff(new) {
+            match item {
+                DiffItem::Add(range) => fresh.push(*range),
+                DiffItem::Remove(range) => gone.push(*range),
+            }
+        }
         let done = self.apply_changes(&fresh, &gone, &BTreeMap::new(), &mut undo);
         self.or_undo(done, undo)
     }

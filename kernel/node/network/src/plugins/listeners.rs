@@ -1,12 +1,13 @@
 //! Determines the sockets whose connections the datapath never redirects: those of this node, of the servers, and of
 //! other nodes.
+use super::remote_sockets::{RemoteSockets, SocketChanges};
 use crate::{
     datapath::Listener,
     listening::{ListenerOwner, ListenersByOwner, Listening},
 };
+use imbl::OrdSet;
 use sampan_client::{ControlPlane, Servers};
-use sampan_node_plugins::network::Protocol;
-use sampan_overlay::Peer;
+use sampan_node_plugins::network::{FrontendKey, Protocol};
 use std::collections::BTreeSet;
 use tokio::sync::watch;
 
@@ -15,6 +16,7 @@ pub struct Listeners {
     /// Marked as changed until the datapath has received the current sockets.
     receiver: watch::Receiver<ListenersByOwner>,
     servers: Servers,
+    remote: RemoteSockets,
 }
 
 impl Listeners {
@@ -25,6 +27,7 @@ impl Listeners {
             listening: listening.clone(),
             receiver,
             servers: plane.servers().clone(),
+            remote: RemoteSockets::default(),
         }
     }
 
@@ -38,17 +41,23 @@ impl Listeners {
         self.listening.set(owner, at);
     }
 
-    /// Returns all sockets, if they have changed. `peers` are the overlay's peers, if these have changed.
-    pub fn changed(&mut self, peers: Option<&[Peer]>) -> Option<BTreeSet<Listener>> {
+    /// Follows the ports that Nodes list, those of the overlay's peers, and the Kubernetes API of the servers.
+    pub fn change_remote(&mut self, changes: &SocketChanges) {
+        if self.remote.apply(changes) {
+            self.receiver.mark_changed();
+        }
+    }
+
+    /// Returns the sockets of all owners and the remote ones, if any have changed.
+    pub fn changed(&mut self) -> Option<(BTreeSet<Listener>, OrdSet<FrontendKey>)> {
         // Frontends have IP addresses, so servers known by host name need no protection.
         let servers = self.servers.all().into_iter().filter_map(|server| server.parse().ok());
         self.listening
             .set(ListenerOwner::Servers, servers.map(|at| (at, Protocol::Tcp)));
-        if let Some(peers) = peers {
-            let overlays = peers.iter().map(|peer| (peer.address, Protocol::Udp));
-            self.listening.set(ListenerOwner::Peers, overlays);
+        if !self.receiver.has_changed().unwrap_or(false) {
+            return None;
         }
-        let is_other = self.receiver.has_changed().unwrap_or(false);
-        is_other.then(|| self.receiver.borrow_and_update().values().flatten().copied().collect())
+        let owned = self.receiver.borrow_and_update().values().flatten().copied().collect();
+        Some((owned, self.remote.keys()))
     }
 }

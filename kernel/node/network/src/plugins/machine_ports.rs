@@ -2,6 +2,7 @@
 //! which need not be nodes. Without them a Service's `externalIPs` would redirect this node's connections to them.
 //!
 //! Keeps the invariant N11 of `docs/internals/networking.md`.
+use super::remote_sockets::SocketChanges;
 use crate::{datapath::Listener, listening::word, objects::endpoints};
 use sampan_api::{
     DEFAULT_NAMESPACE, Key, Object,
@@ -26,15 +27,18 @@ pub struct MachinePorts {
     listed: BTreeMap<Key, BTreeSet<Listener>>,
     /// The sockets that the previous agent stored. Like its frontends, they apply until the objects are known.
     stored: BTreeSet<Listener>,
-    stale: bool,
+    changes: Option<SocketChanges>,
 }
 
 impl MachinePorts {
     pub fn resuming(stored: BTreeSet<Listener>) -> Self {
         MachinePorts {
             listed: BTreeMap::new(),
+            changes: Some(SocketChanges {
+                added: stored.iter().copied().collect(),
+                removed: Vec::new(),
+            }),
             stored,
-            stale: true,
         }
     }
 
@@ -52,7 +56,13 @@ impl MachinePorts {
         // A loopback address belongs to no other machine, and no object may disable a cluster IP by reserving it.
         let is_service = |at: IpAddr| bounds.service_ranges.iter().any(|range| range.contains(at.into()));
         now.retain(|(at, _)| !at.ip().is_loopback() && !at.ip().is_unspecified() && !is_service(at.ip()));
-        self.stale |= self.listed.remove(key).unwrap_or_default() != now;
+
+        let before = self.listed.remove(key).unwrap_or_default();
+        if before != now {
+            let changes = self.changes.get_or_insert_default();
+            changes.added.extend(&now);
+            changes.removed.extend(before);
+        }
         if !now.is_empty() {
             self.listed.insert(key.clone(), now);
         }
@@ -62,12 +72,13 @@ impl MachinePorts {
         self.listed.values().flatten().chain(&self.stored).copied().collect()
     }
 
-    /// Returns all ports, if they may have changed.
-    pub fn changed(&mut self, objects: &ObjectIndex) -> Option<BTreeSet<Listener>> {
-        if objects.is_synced("nodes") && objects.is_synced(endpoints::RESOURCE) {
-            self.stale |= !std::mem::take(&mut self.stored).is_empty();
+    /// Returns the changes since the last call.
+    pub fn changed(&mut self, objects: &ObjectIndex) -> Option<SocketChanges> {
+        if !self.stored.is_empty() && objects.is_synced("nodes") && objects.is_synced(endpoints::RESOURCE) {
+            let stored = std::mem::take(&mut self.stored);
+            self.changes.get_or_insert_default().removed.extend(stored);
         }
-        std::mem::take(&mut self.stale).then(|| self.all())
+        self.changes.take()
     }
 }
 
@@ -137,6 +148,7 @@ mod tests {
         let mut bounds = ClusterBounds::new("here", DualStackRange::of_v4(ranges::SERVICES));
         let mut ports = MachinePorts::resuming([("192.0.2.9:1".parse().unwrap(), Protocol::Tcp)].into());
         let mut objects = ObjectIndex::default();
+        let mut all = Vec::<Listener>::new();
         let mut apply = |key: Key, object: Option<Object>| {
             let change = ObjectChange {
                 key,
@@ -144,7 +156,13 @@ mod tests {
             };
             bounds.update(&change);
             ports.update(&change, bounds.bounds());
-            let all = ports.changed(&objects)?;
+            let changes = ports.changed(&objects)?;
+            all.extend(changes.added);
+            for removed in changes.removed {
+                all.remove(all.iter().position(|one| *one == removed).unwrap());
+            }
+            all.sort_unstable();
+            assert_eq!(all, Vec::from_iter(ports.all()));
             Some(Vec::from_iter(all.iter().map(|(at, by)| format!("{at}/{}", word(*by)))).join(" "))
         };
         let listed = json!([{"port": 10250, "protocol": "TCP"}, {"port": 7444, "protocol": "UDP"}]);
@@ -180,6 +198,11 @@ mod tests {
         for resource in ["nodes", endpoints::RESOURCE] {
             objects.take(resource, WatchEvent::Synced(Default::default()));
         }
-        assert_eq!(ports.changed(&objects).unwrap().len(), 1, "the stored port is gone");
+        assert_eq!(
+            ports.changed(&objects).unwrap().removed.len(),
+            1,
+            "the stored port is gone"
+        );
+        assert_eq!(ports.all().len(), 1);
     }
 }

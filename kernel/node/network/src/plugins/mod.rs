@@ -21,4 +21,5 @@ pub mod listeners;
 pub mod machine_ports;
 pub mod peers;
 pub mod persist;
+pub mod remote_sockets;
 pub mod stale_addresses;

@@ -1,4 +1,5 @@
 //! The overlay's peers: the nodes that routes lead through, at the ports in their Node objects.
+use super::remote_sockets::SocketChanges;
 use ipnet::IpNet;
 use sampan_api::{
     Object, ranges,
@@ -6,24 +7,97 @@ use sampan_api::{
 };
 use sampan_node_plugins::{
     ObjectChange,
-    network::{Datapath, Entry, Op, Range, Table},
+    network::{Datapath, Entry, EntryKey, Op, Protocol, Range, Route},
     tables::TableEntry,
 };
 use sampan_overlay::Peer;
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+};
 
 /// The peers, updated from nodes and routes.
 #[derive(Clone, Default)]
 pub struct Peers {
     /// By node.
     ports: BTreeMap<String, u16>,
-    stale: bool,
+    /// The nodes whose ports have changed since the last result.
+    touched: BTreeSet<String>,
+    /// The ports are those of the previous agent, whose peers may be outdated.
+    is_resuming: bool,
+    /// The routes of the last result; None before the first.
+    routes: Option<Routes>,
+    /// The addresses of the peers in all results so far.
+    addresses: BTreeMap<String, SocketAddr>,
+}
+
+#[derive(Default)]
+pub struct PeerChanges {
+    /// By name. None: it is no peer.
+    pub peers: Vec<(String, Option<Peer>)>,
+    /// True if there are no other peers, whichever an earlier agent had.
+    pub is_whole: bool,
+    pub sockets: SocketChanges,
+}
+
+/// Routes, by their range and by the node that they lead through.
+#[derive(Clone, Default)]
+struct Routes {
+    via: BTreeMap<Range, String>,
+    /// The underlay's addresses. No range is None, which precedes all others.
+    by_node: BTreeMap<(String, Option<Range>), IpAddr>,
+}
+
+impl Routes {
+    fn of<'a>(datapaths: impl Iterator<Item = &'a Datapath>) -> Self {
+        let mut routes = Routes::default();
+        for entry in datapaths.flat_map(Datapath::entries) {
+            if let Entry::Route(route) = entry {
+                routes.remove(route.range);
+                routes.insert(route);
+            }
+        }
+        routes
+    }
+
+    fn insert(&mut self, route: &Route) {
+        self.via.insert(route.range, route.via.clone());
+        self.by_node
+            .insert((route.via.clone(), Some(route.range)), route.underlay.into());
+    }
+
+    /// Returns the node that the route has led through.
+    fn remove(&mut self, range: Range) -> Option<String> {
+        let via = self.via.remove(&range)?;
+        self.by_node.remove(&(via.clone(), Some(range)));
+        Some(via)
+    }
+
+    /// Returns None if no route leads through the node.
+    fn peer(&self, name: &str, ports: &BTreeMap<String, u16>) -> Option<Peer> {
+        let from = self.by_node.range((name.to_owned(), None)..);
+        let own = from.take_while(|((via, _), _)| via == name);
+        let mut own = own
+            .filter_map(|((_, range), underlay)| Some((cidr((*range)?)?, *underlay)))
+            .peekable();
+
+        let port = ports.get(name).copied().unwrap_or(ranges::OVERLAY_PORT);
+        Some(Peer {
+            name: name.to_owned(),
+            address: SocketAddr::new(own.peek()?.1, port),
+            ranges: own.map(|(range, _)| range).collect(),
+        })
+    }
 }
 
 impl Peers {
     /// Creates the peers with stored ports.
     pub fn resuming(ports: BTreeMap<String, u16>) -> Self {
-        Peers { ports, stale: true }
+        Peers {
+            ports,
+            is_resuming: true,
+            ..Peers::default()
+        }
     }
 
     pub fn ports(&self) -> &BTreeMap<String, u16> {
@@ -40,34 +114,61 @@ impl Peers {
             Some(port) => self.ports.insert(name.clone(), port),
             None => self.ports.remove(&name),
         };
-        self.stale |= before.as_ref() != self.ports.get(&name);
+        if before.as_ref() != self.ports.get(&name) {
+            self.touched.insert(name);
+        }
     }
 
-    /// Returns all peers, if these operations may have changed them.
-    pub fn changed<'a>(&mut self, datapaths: impl Iterator<Item = &'a Datapath>, ops: &[Op]) -> Option<Vec<Peer>> {
-        let is_route = |op: &Op| Entry::key_of(op).table() == Table::Routes;
-        if !self.stale && !ops.iter().any(is_route) {
+    /// Returns the peers that may have changed, and all in the first result. After that one, `ops` must be all operations that
+    /// have led to these datapaths.
+    pub fn changed(&mut self, datapaths: &[&Datapath], ops: &[Op]) -> Option<PeerChanges> {
+        let ranges = ops.iter().filter_map(|op| match Entry::key_of(op) {
+            EntryKey::Route(range) => Some(range),
+            _ => None,
+        });
+        let ranges = BTreeSet::from_iter(ranges);
+        if !std::mem::take(&mut self.is_resuming) && self.touched.is_empty() && ranges.is_empty() {
             return None;
         }
-        self.stale = false;
-        Some(self.of(datapaths).into_values().collect())
+
+        let is_whole = self.routes.is_none();
+        let routes = self.routes.get_or_insert_with(|| Routes::of(datapaths.iter().copied()));
+        if is_whole {
+            self.touched.extend(routes.via.values().cloned());
+        }
+        for range in ranges {
+            self.touched.extend(routes.remove(range));
+            let key = EntryKey::Route(range);
+            if let Some(Entry::Route(route)) = datapaths.iter().rev().find_map(|datapath| datapath.get(&key)) {
+                routes.insert(route);
+                self.touched.insert(route.via.clone());
+            }
+        }
+
+        let mut changes = PeerChanges {
+            is_whole,
+            ..PeerChanges::default()
+        };
+        for name in std::mem::take(&mut self.touched) {
+            let peer = routes.peer(&name, &self.ports);
+            let address = peer.as_ref().map(|peer| peer.address);
+            let before = match address {
+                Some(address) => self.addresses.insert(name.clone(), address),
+                None => self.addresses.remove(&name),
+            };
+            changes.sockets.added.extend(address.map(|at| (at, Protocol::Udp)));
+            changes.sockets.removed.extend(before.map(|at| (at, Protocol::Udp)));
+            changes.peers.push((name, peer));
+        }
+        Some(changes)
     }
 
     /// Returns the peers that the routes in some datapaths need, by name.
     pub fn of<'a>(&self, datapaths: impl Iterator<Item = &'a Datapath>) -> BTreeMap<String, Peer> {
-        let mut peers: BTreeMap<String, Peer> = BTreeMap::new();
-        for entry in datapaths.flat_map(Datapath::entries) {
-            let Entry::Route(route) = entry else { continue };
-            let Some(range) = cidr(route.range) else { continue };
-            let port = self.ports.get(&route.via).copied().unwrap_or(ranges::OVERLAY_PORT);
-            let peer = peers.entry(route.via.clone()).or_insert_with(|| Peer {
-                name: route.via.clone(),
-                address: SocketAddr::new(route.underlay.into(), port),
-                ranges: Vec::new(),
-            });
-            peer.ranges.push(range);
-        }
-        peers
+        let routes = Routes::of(datapaths);
+        let names = BTreeSet::from_iter(routes.via.values());
+        let peers = names.into_iter().filter_map(|name| routes.peer(name, &self.ports));
+        peers.map(|peer| (peer.name.clone(), peer)).collect()
     }
 }
 
@@ -89,9 +190,7 @@ fn port(node: &Object) -> u16 {
 mod tests {
     use super::*;
     use sampan_api::Key;
-    use sampan_node_plugins::network::Route;
     use serde_json::json;
-    use std::net::IpAddr;
 
     fn route(range: &str, via: &str, underlay: &str) -> Entry {
         Entry::Route(Route {
@@ -114,35 +213,53 @@ mod tests {
     }
 
     #[test]
-    fn peers_are_those_that_routes_go_by() {
+    fn peers_are_those_that_routes_go_by_and_a_change_names_only_its_own() {
         let mut peers = Peers::default();
-        let datapath = Datapath::with([
+        let mut routes = vec![
             route("10.42.1.0/24", "hub", "192.0.2.1"),
             route("10.42.2.0/24", "hub", "192.0.2.1"),
             route("10.42.3.0/24", "b", "192.0.2.3"),
-        ]);
-        let ops = [Op::Set(route("10.42.1.0/24", "hub", "192.0.2.1"))];
-        let changed_peers = |peers: &mut Peers, ops: &[Op]| {
-            let text = |peer: Peer| format!("{} {} {}", peer.name, peer.address, peer.ranges.len());
-            let changed = peers.changed([&datapath].into_iter(), ops);
-            changed.map(|peers| peers.into_iter().map(text).collect::<Vec<_>>().join(", "))
+            route("10.42.4.0/24", "c", "192.0.2.4"),
+        ];
+        let mut sockets = Vec::new();
+        let mut changed = |peers: &mut Peers, routes: &[Entry], set: &[Entry]| {
+            let datapath = Datapath::with(routes.iter().cloned());
+            let ops = Vec::from_iter(set.iter().cloned().map(Op::Set));
+            let changes = peers.changed(&[&datapath], &ops)?;
+
+            sockets.extend(changes.sockets.added.iter().map(|(at, _)| *at));
+            for (removed, _) in changes.sockets.removed {
+                sockets.remove(sockets.iter().position(|at: &SocketAddr| *at == removed).unwrap());
+            }
+            sockets.sort_unstable();
+            let all = peers.of([&datapath].into_iter()).into_values();
+            let all = BTreeSet::from_iter(all.map(|peer| peer.address));
+            assert_eq!(sockets, Vec::from_iter(all));
+
+            let text = |(name, peer): (String, Option<Peer>)| match peer {
+                Some(peer) => format!("{name} {} {}", peer.address, peer.ranges.len()),
+                None => format!("no {name}"),
+            };
+            let whole = changes.is_whole.then(|| "only".to_owned());
+            Some(Vec::from_iter(whole.into_iter().chain(changes.peers.into_iter().map(text))).join(", "))
         };
-        assert_eq!(changed_peers(&mut peers, &[]), None);
+
+        assert_eq!(changed(&mut peers, &routes, &[]), None);
         assert_eq!(
-            changed_peers(&mut peers, &ops).unwrap(),
-            "b 192.0.2.3:7444 1, hub 192.0.2.1:7444 2"
+            changed(&mut peers, &routes, &routes[..1]).unwrap(),
+            "only, b 192.0.2.3:7444 1, c 192.0.2.4:7444 1, hub 192.0.2.1:7444 2"
         );
         peers.update(&node("hub", Some(9000)));
-        assert_eq!(
-            changed_peers(&mut peers, &[]).unwrap(),
-            "b 192.0.2.3:7444 1, hub 192.0.2.1:9000 2"
-        );
+        assert_eq!(changed(&mut peers, &routes, &[]).unwrap(), "hub 192.0.2.1:9000 2");
         peers.update(&node("hub", Some(9000)));
-        assert_eq!(changed_peers(&mut peers, &[]), None);
+        assert_eq!(changed(&mut peers, &routes, &[]), None);
         peers.update(&node("hub", None));
+        assert_eq!(changed(&mut peers, &routes, &[]).unwrap(), "hub 192.0.2.1:7444 2");
+
+        routes[2] = route("10.42.3.0/24", "hub", "192.0.2.1");
         assert_eq!(
-            changed_peers(&mut peers, &[]).unwrap(),
-            "b 192.0.2.3:7444 1, hub 192.0.2.1:7444 2"
+            changed(&mut peers, &routes, &routes[2..3]).unwrap(),
+            "no b, hub 192.0.2.1:7444 3"
         );
     }
 }

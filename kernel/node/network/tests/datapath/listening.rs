@@ -71,7 +71,8 @@ fn connections_to_listeners_are_never_redirected() {
     }
     // One listener is on the node, and one on another machine; other addresses are still redirected.
     let some = listeners(&["192.0.2.1:80", "192.0.2.9:80"]);
-    lab.act(|datapath| datapath.set_listeners(some)).unwrap();
+    lab.act(|datapath| datapath.set_listeners(some, Default::default()))
+        .unwrap();
     let links = lab.links();
     for step in ["told", "changed", "replaced", "repaired"] {
         match step {
@@ -89,7 +90,8 @@ fn connections_to_listeners_are_never_redirected() {
     }
     // A wildcard includes only the addresses of this machine.
     let all = listeners(&["0.0.0.0:80"]);
-    lab.act(|datapath| datapath.set_listeners(all)).unwrap();
+    lab.act(|datapath| datapath.set_listeners(all, Default::default()))
+        .unwrap();
     lab.settle();
     assert_eq!(answers(&lab, NODE), is("node"));
     assert_eq!(answers(&lab, GATEWAY), is("node"));
@@ -102,12 +104,14 @@ fn connections_to_listeners_are_never_redirected() {
     // As after a start of the agent: listeners are known before the first datapath.
     lab.open();
     let all = listeners(&["[::]:80"]);
-    lab.act(|datapath| datapath.set_listeners(all)).unwrap();
+    lab.act(|datapath| datapath.set_listeners(all, Default::default()))
+        .unwrap();
     lab.act(|datapath| datapath.replace_with(&greedy, &links)).unwrap();
     lab.settle();
     assert_eq!(answers(&lab, NODE), is("node"));
     // Without listeners all is redirected again.
-    lab.act(|datapath| datapath.set_listeners(BTreeSet::new())).unwrap();
+    lab.act(|datapath| datapath.set_listeners(BTreeSet::new(), Default::default()))
+        .unwrap();
     lab.settle();
     assert_eq!(answers(&lab, NODE), is("pod3"));
     assert_eq!(served(&mut lab, &greedy), greedy.len());
