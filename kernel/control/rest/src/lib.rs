@@ -9,7 +9,6 @@ mod backend;
 mod bindings;
 mod body;
 mod call;
-mod coalescing;
 mod components;
 mod config;
 mod deadline;

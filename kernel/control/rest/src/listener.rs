@@ -1,7 +1,6 @@
 //! Accepts TLS connections, and serves HTTP/1.1 and HTTP/2 on them.
 use crate::{
     backend::Backend,
-    coalescing::coalesce_wake_ups,
     config::GatewayConfig,
     deadline,
     encoding::Encoding,
@@ -16,7 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use sampan_api::rest::RestRequest;
 use sampan_http::{listen, server};
 use sampan_tasks::supervision::spawn_loop;
-use sampan_tls::{ClientCertificate, Clients, CredentialsError, Socket, TlsIncoming};
+use sampan_tls::{ClientCertificate, Clients, Coalescing, CredentialsError, Socket, TlsIncoming};
 use sampan_traces::SharedSpan;
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use tokio::net::TcpListener;
@@ -108,21 +107,20 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         })
     });
 
-    let stream = TokioIo::new(stream);
     let served = if is_http2 {
         let connection = server::http2(TokioExecutor::new(), MAX_STREAMS, MAX_HEADER_BYTES)
             .keep_alive_interval(KEEP_ALIVE)
-            .serve_connection(stream, service);
+            .serve_connection(TokioIo::new(Coalescing::new(stream)), service);
         let connection = pin!(connection);
-        let served = server::drain_after(
+        server::drain_after(
             connection,
             |it| it.graceful_shutdown(),
             client.closing(),
             client.deadline(),
-        );
-        coalesce_wake_ups(pin!(served)).await
+        )
+        .await
     } else {
-        let connection = server::http1(HEADER_TIMEOUT).serve_connection(stream, service);
+        let connection = server::http1(HEADER_TIMEOUT).serve_connection(TokioIo::new(stream), service);
         connection.with_upgrades().await
     };
 

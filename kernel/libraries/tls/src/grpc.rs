@@ -1,7 +1,7 @@
 //! Opens and serves gRPC connections. Connectors and services are boxed here, so that HTTP/2 is compiled once, and optimised for
 //! speed also where the caller is optimised for size.
-use crate::{ByteStream, Socket};
-use futures::{future::BoxFuture, stream::BoxStream};
+use crate::{ByteStream, Coalescing, Socket};
+use futures::{TryStreamExt, future::BoxFuture, stream::BoxStream};
 use http::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use std::{convert::Infallible, io};
@@ -54,6 +54,7 @@ pub fn serve(
     incoming: BoxStream<'static, io::Result<TlsStream<Socket>>>,
     shutdown: Option<BoxFuture<'static, ()>>,
 ) -> BoxFuture<'static, Result<(), Error>> {
+    let incoming = incoming.map_ok(Coalescing::new);
     match shutdown {
         Some(shutdown) => Box::pin(settings.serve_with_incoming_shutdown(service, incoming, shutdown)),
         None => Box::pin(settings.serve_with_incoming(service, incoming)),

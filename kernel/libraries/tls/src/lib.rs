@@ -36,6 +36,7 @@ pub use anonymous::AnonymousConnections;
 pub use authorities::share_authority;
 pub use certificate::{Certificate, InvalidCertificate, NODE_PREFIX, OVERLAY_URI, Validity};
 pub use certified_key::{KeyPair, KeyPairError};
+pub use coalescing::Coalescing;
 pub use credentials::Credentials;
 pub use credentials_error::CredentialsError;
 pub use dial::{DialError, Dialer, Tcp, is_json_response, refused};
