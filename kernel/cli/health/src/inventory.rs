@@ -3,7 +3,9 @@ use super::{
     facts::{Facts, Reference},
     restrictions,
 };
-use sampan_api::{acme, definition, ingress_references::INGRESSES, kinds, plugin, rpc};
+use sampan_api::{
+    acme, definition, ingress_references::INGRESSES, kinds, plugin, pod_model::well_known::MAINTENANCES, rpc,
+};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +22,7 @@ pub const SERVERS: &str = "servers";
 
 #[rustfmt::skip]
 const RESOURCES: &[&str] = &[
-    "nodes", "namespaces", plugin::RESOURCE, CLUSTERS, "members.sampan.dev", "maintenances.sampan.dev",
+    "nodes", "namespaces", plugin::RESOURCE, CLUSTERS, "members.sampan.dev", MAINTENANCES,
     "pods", "deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps", "daemonsets.apps",
     "jobs.batch", CRON_JOBS, "horizontalpodautoscalers.autoscaling",
     "services", SLICES, INGRESSES, acme::CONFIGURATIONS,

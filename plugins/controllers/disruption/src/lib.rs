@@ -4,16 +4,15 @@
 //! concurrent eviction would be undone before its pod is gone.
 use sampan_sdk::{
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
-    pod_model::conditions,
+    pod_model::{conditions, eviction::BUDGETS},
     time,
     views::{
-        Condition, IntOrString, JobSpec, LabelSelector, OwnerReference, PodDisruptionBudgetSpec,
-        PodDisruptionBudgetStatus, ReplicaSetSpec,
+        Condition, IntOrString, JobSpec, OwnerReference, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,
+        ReplicaSetSpec,
     },
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-const BUDGETS: &str = "poddisruptionbudgets.policy";
+use workload::{budgets::selects, pods::is_ready};
 
 /// The fields to read of each pod.
 const POD: &[&str] = &["metadata", "status.phase", "status.conditions"];
@@ -45,14 +44,6 @@ impl Controller for Disruption {
     }
 }
 
-/// Returns whether a budget selects a pod. Without a selector it selects none, with an empty one all.
-fn selects(budget: &Object, pod: &Object) -> bool {
-    let selector = PodDisruptionBudgetSpec::new(budget.spec()).selector();
-    let is_empty = selector.match_labels().is_empty() && selector.match_expressions().is_empty();
-    let all = is_empty && selector.is_set() && LabelSelector::checked(selector.json()).is_ok();
-    all || pod.matches(selector.json())
-}
-
 /// Returns the pods of a budget that have not ended.
 fn pods_of(budget: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
     let within = Query::in_namespace("pods", &budget.key.namespace);
@@ -71,9 +62,7 @@ struct Count {
 
 impl Count {
     fn of(budget: &Object, pods: &[Object], snapshot: &dyn Snapshot) -> Self {
-        let healthy = pods
-            .iter()
-            .filter(|pod| !pod.is_deleting() && pod.has_condition("Ready", "True"));
+        let healthy = pods.iter().filter(|pod| is_ready(pod));
 
         let spec = PodDisruptionBudgetSpec::new(budget.spec());
         let (expected, desired) = match (spec.min_available(), spec.max_unavailable()) {

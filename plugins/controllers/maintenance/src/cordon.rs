@@ -5,20 +5,17 @@
 use crate::status::{MachinePhase, Phase, Status};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Snapshot},
-    pod_model::well_known::MAINTENANCES,
+    pod_model::well_known::{MAINTENANCE_CORDON, MAINTENANCES},
     views::NodeSpec,
 };
 use serde_json::json;
-
-/// Label of a node: `sampan maintain` has cordoned it, and will uncordon it.
-pub const LABEL: &str = "sampan.dev/cordoned-for-maintenance";
 
 pub fn is_set(node: &Object) -> bool {
     NodeSpec::new(node.spec()).unschedulable()
 }
 
 pub fn is_own(node: &Object) -> bool {
-    node.labels().contains_key(LABEL)
+    node.labels().contains_key(MAINTENANCE_CORDON)
 }
 
 pub fn is_of_operator(node: &Object) -> bool {
@@ -26,7 +23,7 @@ pub fn is_of_operator(node: &Object) -> bool {
 }
 
 pub fn set(node: &Object, plan: &mut Plan) {
-    let patch = json!({"metadata": {"labels": {LABEL: "true"}}, "spec": {"unschedulable": true}});
+    let patch = json!({"metadata": {"labels": {MAINTENANCE_CORDON: "true"}}, "spec": {"unschedulable": true}});
     plan.patch(node, patch);
 }
 
@@ -42,7 +39,7 @@ pub fn release(node: &Object, snapshot: &dyn Snapshot) -> Result<Plan, String> {
 
     let mut plan = Plan::default();
     if is_own(node) && !(is_needed && is_set(node)) {
-        let patch = json!({"metadata": {"labels": {LABEL: null}}, "spec": {"unschedulable": null}});
+        let patch = json!({"metadata": {"labels": {MAINTENANCE_CORDON: null}}, "spec": {"unschedulable": null}});
         plan.patch(node, patch);
     }
     Ok(plan)

@@ -4,21 +4,16 @@
 use crate::{
     cordon,
     status::Workload,
-    workloads::{self, Count, is_ready},
+    workloads::{self, Count},
 };
 use sampan_sdk::{
     controller::{Object, Plan, Query, Snapshot},
-    pod_model::conditions,
+    pod_model::eviction::{self, BUDGETS, Budget},
     time,
-    views::{
-        LabelSelector, MaintenanceTask, PodCondition, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus, PodSpec,
-        Volume,
-    },
+    views::{MaintenanceTask, PodSpec, Volume},
 };
-use serde_json::json;
 use std::collections::BTreeSet;
-
-const BUDGETS: &str = "poddisruptionbudgets.policy";
+use workload::{budgets::protects, pods::is_ready};
 
 /// Returns the pods of a node that have not ended.
 pub fn pods_on(node: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
@@ -92,8 +87,8 @@ impl Drain<'_> {
             .filter(|pod| self.task.reboot() == Some(true) && is_ready(pod));
         for pod in stopped.clone() {
             for budget in budgets_of(pod, self.snapshot) {
-                let count = stopped.clone().filter(|pod| selects(&budget, pod)).count();
-                allowed(&budget, count).map_err(|why| format!("pod {} would stop: {why}", path(pod)))?;
+                let count = stopped.clone().filter(|pod| protects(&budget, pod)).count();
+                check_allows(&budget, count).map_err(|why| format!("pod {} would stop: {why}", path(pod)))?;
             }
         }
         Ok(())
@@ -119,19 +114,14 @@ impl Drain<'_> {
             }
         }
         if let Some(budget) = &budget {
-            let less = PodDisruptionBudgetStatus::builder().disruptions_allowed(allowed(budget, 1)? - 1);
-            plan.patch_status(budget, less.build());
+            check_allows(budget, 1)?;
+            plan.patch_status(budget, rules(budget).charged());
         }
 
         touched.extend(uids.into_iter().flatten().map(str::to_owned));
-        let target = PodCondition::builder()
-            .type_("DisruptionTarget")
-            .status("True")
-            .reason("EvictionByEvictionAPI")
-            .message(format!("Evicted for the maintenance of node {}", self.node.name()))
-            .last_transition_time(time::format(self.now_ms));
-        let conditions = conditions::with_last(pod.status(), target.build());
-        plan.patch_status(pod, json!({"conditions": conditions}));
+        let message = format!("Evicted for the maintenance of node {}", self.node.name());
+        let now = time::format(self.now_ms);
+        plan.patch_status(pod, eviction::disrupted(pod.status(), &message, &now));
         plan.delete(pod);
         Ok(())
     }
@@ -139,48 +129,39 @@ impl Drain<'_> {
     /// Returns the budget that the eviction of a pod uses up.
     fn budget_to_charge(&self, pod: &Object) -> Result<Option<Object>, String> {
         let mut budgets = budgets_of(pod, self.snapshot);
-        let Some(budget) = budgets.pop().filter(|_| pod.phase() != "Pending") else {
+        let Some(budget) = budgets.pop().filter(|_| eviction::is_protected(pod.phase())) else {
             return Ok(None);
         };
         if !budgets.is_empty() {
             return Err("it has more than one PodDisruptionBudget: delete all but one".to_owned());
         }
 
-        let status = PodDisruptionBudgetStatus::new(budget.status());
-        let has_enough = status.desired_healthy() > 0 && status.current_healthy() >= status.desired_healthy();
-        let policy = PodDisruptionBudgetSpec::new(budget.spec()).unhealthy_pod_eviction_policy();
-        let is_free = !is_ready(pod) && (has_enough || policy == Some("AlwaysAllow"));
+        let is_free = !is_ready(pod) && rules(&budget).exempts_unready();
         Ok((!is_free).then_some(budget))
     }
 }
 
-/// Returns how many disruptions a budget allows, if that is at least `needed`.
-fn allowed(budget: &Object, needed: usize) -> Result<i64, String> {
-    let status = PodDisruptionBudgetStatus::new(budget.status());
-    let is_current = status.observed_generation() >= budget.generation();
-    if is_current && usize::try_from(status.disruptions_allowed()).is_ok_and(|allowed| allowed >= needed) {
-        return Ok(status.disruptions_allowed());
+fn rules(budget: &Object) -> Budget<'_> {
+    Budget::new(budget.generation(), budget.spec(), budget.status())
+}
+
+fn check_allows(budget: &Object, pods: usize) -> Result<(), String> {
+    let rules = rules(budget);
+    if rules.allows(pods) {
+        return Ok(());
     }
     Err(format!(
         "the disruption budget {} needs {} healthy pods and has {}",
         budget.name(),
-        status.desired_healthy(),
-        status.current_healthy()
+        rules.status.desired_healthy(),
+        rules.status.current_healthy()
     ))
 }
 
 fn budgets_of(pod: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
     let mut budgets = snapshot.list(&Query::in_namespace(BUDGETS, &pod.key.namespace));
-    budgets.retain(|budget| selects(budget, pod));
+    budgets.retain(|budget| protects(budget, pod));
     budgets
-}
-
-/// An absent selector selects no pod, an empty or invalid one all of the namespace.
-fn selects(budget: &Object, pod: &Object) -> bool {
-    let selector = PodDisruptionBudgetSpec::new(budget.spec()).selector();
-    let is_empty = selector.match_labels().is_empty() && selector.match_expressions().is_empty();
-    let selects_all = selector.is_set() && (is_empty || LabelSelector::checked(selector.json()).is_err());
-    budget.key.namespace == pod.key.namespace && (selects_all || pod.matches(selector.json()))
 }
 
 fn has_claim(pod: &Object) -> bool {

@@ -12,7 +12,7 @@ mod workloads;
 
 use sampan_sdk::{
     controller::{Controller, Description, Key, Plan, Predicate, Snapshot, Watch, description},
-    pod_model::well_known::MAINTENANCES,
+    pod_model::well_known::{MAINTENANCE_CORDON, MAINTENANCES},
 };
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl Controller for Maintenance {
     }
 
     fn predicates() -> Vec<Predicate> {
-        vec![Predicate::labels("nodes", cordon::LABEL)]
+        vec![Predicate::labels("nodes", MAINTENANCE_CORDON)]
     }
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {

@@ -5,13 +5,10 @@ use sampan_sdk::{
     views::{DaemonSetStatus, ReplicaSetSpec},
 };
 use std::collections::BTreeMap;
+use workload::pods::is_ready;
 
 /// The fields to read of each pod.
 const POD: &[&str] = &["metadata", "status.phase", "status.conditions"];
-
-pub fn is_ready(pod: &Object) -> bool {
-    !pod.is_deleting() && pod.has_condition("Ready", "True")
-}
 
 /// Returns the controllers of some pods, with their numbers of ready pods. The pods of a Job may end at any time.
 pub fn of_pods(pods: &[Object], snapshot: &dyn Snapshot) -> Vec<Workload> {

@@ -1,4 +1,5 @@
-//! Code that the controllers of workloads share: the states of pods, adoption, revisions of templates, and replica counts.
+//! Code that the controllers of workloads share: the states of pods, adoption, revisions of templates, replica counts, and budgets.
+pub mod budgets;
 pub mod ownership;
 pub mod pods;
 pub mod replicas;

@@ -7,6 +7,7 @@ pub mod cidr;
 pub mod claims;
 pub mod conditions;
 pub mod containers;
+pub mod eviction;
 pub mod gateway_api;
 pub mod pod_level;
 pub mod qos;

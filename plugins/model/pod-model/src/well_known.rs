@@ -28,6 +28,9 @@ pub const ARCHITECTURE: &str = "kubernetes.io/arch";
 /// This label marks a node that runs beside a server.
 pub const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
+/// Label of a node: `sampan maintain` has cordoned it, and will uncordon it.
+pub const MAINTENANCE_CORDON: &str = "sampan.dev/cordoned-for-maintenance";
+
 /// This taint marks a node that is not ready.
 pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 

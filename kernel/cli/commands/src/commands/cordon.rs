@@ -7,6 +7,7 @@ use crate::targets::{self, Scope, kind};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{
+    pod_model::well_known::MAINTENANCE_CORDON,
     rpc::{self, write_request::Call},
     views::Node,
 };
@@ -19,9 +20,6 @@ const EXAMPLES: &str = "Examples:
   sampan cordon n1
   sampan uncordon n1
   sampan cordon -l disk=old";
-
-// The controller `maintenance` removes a cordon with this label.
-const OF_MAINTENANCE: &str = "sampan.dev/cordoned-for-maintenance";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -70,7 +68,7 @@ pub fn change(nodes: &[Doc], cordoned: bool) -> Change<'static> {
 
 /// It also makes a cordon of `sampan maintain` the user's own, which stays.
 pub fn patch(cordoned: bool) -> Value {
-    json!({"metadata": {"labels": {OF_MAINTENANCE: null}}, "spec": {"unschedulable": cordoned.then_some(true)}})
+    json!({"metadata": {"labels": {MAINTENANCE_CORDON: null}}, "spec": {"unschedulable": cordoned.then_some(true)}})
 }
 
 pub fn word(cordoned: bool) -> &'static str {
@@ -113,7 +111,7 @@ pub async fn nodes(
 /// Marks a node as unschedulable or schedulable, and prints the result.
 pub async fn set(node: &Doc, cordoned: bool, dry_run: DryRun, session: &Session) -> Result<()> {
     let word = word(cordoned);
-    let is_temporary = node.metadata().labels().get(OF_MAINTENANCE).is_some();
+    let is_temporary = node.metadata().labels().get(MAINTENANCE_CORDON).is_some();
     if Node::new(&node.value).spec().unschedulable() == cordoned && !is_temporary {
         println!("{} already {word}", node.full_name());
         return Ok(());

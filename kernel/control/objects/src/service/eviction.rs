@@ -9,41 +9,23 @@ use super::{
 use sampan_api::{
     ApiError, Cause, Key, LabelSelector, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
-    pod_model::{conditions, is_finished},
+    pod_model::{
+        conditions,
+        eviction::{self, BUDGETS, Budget},
+    },
     rpc::{self, write_response::Outcome},
     time::Timestamp,
-    views::{PodCondition, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus, PodStatus},
+    views::{PodDisruptionBudgetSpec, PodStatus},
 };
 use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
-use serde::Deserialize;
 use serde_json::json;
-
-/// The resource of PodDisruptionBudgets.
-const BUDGETS: &str = "poddisruptionbudgets.policy";
 
 /// The field of the cause with which budgets refuse an eviction.
 pub const BUDGET_CAUSE: &str = "DisruptionBudget";
 
 /// Maximum number of attempts while others use the same budget. For each failed one another eviction has succeeded.
 const ATTEMPTS: usize = 64;
-
-/// The fields read from a budget's spec.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Spec {
-    unhealthy_pod_eviction_policy: Option<String>,
-}
-
-/// The fields read from a budget's status.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Status {
-    observed_generation: i64,
-    disruptions_allowed: i64,
-    current_healthy: i64,
-    desired_healthy: i64,
-}
 
 /// Evicts a pod, unless a budget forbids it.
 pub(super) async fn evict(
@@ -89,10 +71,8 @@ pub(super) async fn evict(
 /// Returns whether a pod may be evicted, with the write that uses up its budget if that counts the pod.
 fn decide(key: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Write>, ApiError> {
     let pod_status = pod.field_value("status");
-    // Pods that have ended or have not started do not count.
     let phase = pod_status[PodStatus::PHASE].as_str();
-    let counts = phase.is_some_and(|phase| phase != "Pending" && !is_finished(phase));
-    if !counts || pod.metadata.deletion_timestamp.is_some() {
+    if !phase.is_some_and(eviction::is_protected) || pod.metadata.deletion_timestamp.is_some() {
         return Ok(None);
     }
 
@@ -106,32 +86,30 @@ fn decide(key: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Write>, Ap
         return Err(overlap(key, &format!("{}, {}", name.name, others.join(", "))));
     }
 
-    let spec: Spec = budget.field("spec")?;
-    let status: Status = budget.field("status")?;
-    if !conditions::is_true(&pod_status, "Ready") {
-        let enough = status.desired_healthy > 0 && status.current_healthy >= status.desired_healthy;
-        if enough || spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow") {
-            return Ok(None);
-        }
+    let [spec, status] = ["spec", "status"].map(|field| budget.field_value(field));
+    let rules = Budget::new(budget.metadata.generation, &spec, &status);
+    if !conditions::is_true(&pod_status, "Ready") && rules.exempts_unready() {
+        return Ok(None);
     }
 
-    if status.observed_generation < budget.metadata.generation {
+    if !rules.is_current() {
         let why = format!(
             "The disruption budget {} is still being processed by the server.",
             name.name
         );
         return Err(refused(why));
     }
-    if status.disruptions_allowed <= 0 {
+    if !rules.allows(1) {
         let why = format!(
             "The disruption budget {} needs {} healthy pods and has {} currently",
-            name.name, status.desired_healthy, status.current_healthy
+            name.name,
+            rules.status.desired_healthy(),
+            rules.status.current_healthy()
         );
         return Err(refused(why));
     }
 
-    let less = PodDisruptionBudgetStatus::builder().disruptions_allowed(status.disruptions_allowed - 1);
-    let write = Write::new(name, Operation::MergeStatus(json!({"status": less.build()})));
+    let write = Write::new(name, Operation::MergeStatus(json!({"status": rules.charged()})));
     Ok(Some(write.expecting(budget.metadata.resource_version)))
 }
 
@@ -166,15 +144,8 @@ fn is_about(budget: &Object, pod: &Object) -> bool {
 /// Returns the write that adds the pod's `DisruptionTarget` condition. It fails if the pod has changed, since it replaces
 /// the whole list of conditions.
 fn disrupted(key: &Key, pod: &Object, now: Timestamp) -> Write {
-    let target = PodCondition::builder()
-        .type_("DisruptionTarget")
-        .status("True")
-        .reason("EvictionByEvictionAPI")
-        .message("Eviction API: evicting")
-        .last_transition_time(now.to_string())
-        .build();
-    let conditions = conditions::with_last(&pod.field_value("status"), target);
-    let patch_status = Operation::MergeStatus(json!({"status": {"conditions": conditions}}));
+    let status = eviction::disrupted(&pod.field_value("status"), "Eviction API: evicting", &now.to_string());
+    let patch_status = Operation::MergeStatus(json!({"status": status}));
     Write::new(key.clone(), patch_status).expecting(pod.metadata.resource_version)
 }
 
