@@ -26,7 +26,7 @@ view! {
         DIRECTORY directory: &'a str = "directory";
         /// The address at which the authority reaches the administrators.
         EMAIL email: &'a str = "email";
-        /// Whether the leader requests each host before it orders: Enabled, which is the default, or Disabled for a cluster that cannot reach its own public address.
+        /// With Enabled, the default, the leader requests each host before it orders; Disabled suits a cluster that cannot reach its own public address.
         SELF_CHECK self_check: &'a str = "selfCheck";
     }
     SELF_CHECK_DISABLED = "Disabled";
@@ -72,7 +72,7 @@ view! {
         FAILURE failure: AcmeFailure<'a> = "failure";
         /// The hosts for which a certificate is wanted.
         HOSTS hosts: List<'a, &'a str> = "hosts";
-        /// The certificate that the servers have last written to the Secret.
+        /// The latest certificate that the servers have put into the Secret.
         ISSUED issued: AcmeIssuedCertificate<'a> = "issued";
         /// The kind, AcmeCertificate.
         KIND kind: &'a str = "kind";

@@ -22,9 +22,9 @@ view! {
     MaintenanceSpec {
         /// A higher number resumes a Maintenance that has failed.
         ATTEMPT attempt: Option<i64> = "attempt";
-        /// Whether it ends after the step that runs now.
+        /// If true, the Maintenance ends after the step that runs now.
         CANCELLED cancelled: Option<bool> = "cancelled";
-        /// Whether it waits before the next machine.
+        /// If true, the Maintenance waits before the next machine.
         PAUSED paused: Option<bool> = "paused";
         /// What happens on each machine; it cannot be changed.
         TASK task: MaintenanceTask<'a> = "task";
@@ -38,13 +38,13 @@ view! {
     MaintenanceTask {
         /// The program and its arguments, which run as root without a shell.
         COMMAND command: List<'a, &'a str> = "command";
-        /// Whether pods with an emptyDir are evicted, which deletes its data.
+        /// If true, pods with an emptyDir are evicted, which deletes its data.
         DELETE_EMPTY_DIR_DATA delete_empty_dir_data: Option<bool> = "deleteEmptyDirData";
         /// For an upgrade, a file for each architecture and format.
         FILES files: List<'a, MaintenanceFile<'a>> = "files";
         /// The names of the machines.
         NODES nodes: List<'a, &'a str> = "nodes";
-        /// Whether each machine reboots after the command.
+        /// If true, each machine reboots after the command.
         REBOOT reboot: Option<bool> = "reboot";
         /// The version of the files.
         VERSION version: &'a str = "version";
