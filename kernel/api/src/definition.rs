@@ -132,6 +132,20 @@ impl Definition {
         served
     }
 
+    /// Returns the warning about a deprecated version.
+    pub fn deprecation(&self, version: &Version) -> Option<String> {
+        let standard = || {
+            let kind = &self.names.kind;
+            let mut served = self.served().into_iter();
+            let better = served.find(|one| !one.deprecated && rank(&one.name) < rank(&version.name));
+            let advice = better.map(|better| format!("; use {} {kind}", self.api_version(better)));
+            let advice = advice.unwrap_or_default();
+            format!("{} {kind} is deprecated{advice}", self.api_version(version))
+        };
+        let warning = || version.deprecation_warning.clone().unwrap_or_else(standard);
+        version.deprecated.then(warning)
+    }
+
     /// Returns a version as `Discover` lists it, without its schema.
     pub fn describe(&self, version: &Version) -> rpc::Kind {
         let names = self.names.clone();
@@ -162,6 +176,7 @@ impl Definition {
                 .storage()
                 .map(|stored| self.api_version(stored))
                 .unwrap_or_default(),
+            deprecation_warning: self.deprecation(version),
             ..rpc::Kind::default()
         }
     }

@@ -187,25 +187,7 @@ impl KindVersion {
 
     /// Returns the warning about a deprecated version.
     pub fn deprecation(&self) -> Option<String> {
-        let spec = self.definition();
-        let version = self.version();
-        let standard = || {
-            let kind = &spec.names.kind;
-            let rank = definition::rank(&version.name);
-            let served = spec.served();
-            let better = served
-                .iter()
-                .find(|one| !one.deprecated && definition::rank(&one.name) < rank);
-            let advice = better.map(|better| format!("; use {} {kind}", spec.api_version(better)));
-            format!(
-                "{} {kind} is deprecated{}",
-                self.api_version(),
-                advice.unwrap_or_default()
-            )
-        };
-        version
-            .deprecated
-            .then(|| version.deprecation_warning.clone().unwrap_or_else(standard))
+        self.definition().deprecation(self.version())
     }
 
     pub fn schema(&self) -> &SchemaNode {

@@ -136,7 +136,7 @@ async fn within_version(
                 }
                 // The response to a write of an object has this warning among its own.
                 let lacks_warning = matches!(*request.method(), Method::GET | Method::DELETE);
-                let warning = target.deprecation.clone().filter(|_| lacks_warning);
+                let warning = target.kind.deprecation_warning.clone().filter(|_| lacks_warning);
                 let response = resource(api, target, request, measurement).await?;
                 return Ok(response::with_warnings(response, warning.as_slice()));
             }
@@ -219,7 +219,7 @@ async fn resource(
     let verb = verb_of(request.method(), &target, &query).ok_or_else(Failure::method_not_allowed)?;
     measurement.set_verb(verb);
     if target.kind.resource == bindings::RESOURCE {
-        (target.kind, target.subresource) = (kind_of(&api, "v1", "pods").await?.0, "binding".to_owned());
+        (target.kind, target.subresource) = (kind_of(&api, "v1", "pods").await?, "binding".to_owned());
     }
 
     let handshake = if verb == "watch" {

@@ -13,8 +13,6 @@ static BUILT_IN: LazyLock<Vec<Arc<rpc::Kind>>> = LazyLock::new(|| {
 #[derive(Clone, Debug)]
 pub struct Target {
     pub kind: Arc<rpc::Kind>,
-    /// The warning about a deprecated version.
-    pub deprecation: Option<String>,
     /// Empty for all namespaces, and for cluster-scoped kinds.
     pub namespace: String,
     /// Empty for a collection.
@@ -80,30 +78,26 @@ fn decoded(segment: &str) -> Result<String, Failure> {
     }
 }
 
-/// Returns a kind, and the warning if its version is deprecated.
-pub async fn kind_of(
-    api: &Backend,
-    api_version: &str,
-    plural: &str,
-) -> Result<(Arc<rpc::Kind>, Option<String>), Failure> {
+/// Returns the kind with a plural in a group version.
+pub async fn kind_of(api: &Backend, api_version: &str, plural: &str) -> Result<Arc<rpc::Kind>, Failure> {
     let is_it = |kind: &rpc::Kind| kind.plural == plural && kind.api_version == api_version;
     // An extension server may have taken over the metrics.
     if let Some(kind) = BUILT_IN
         .iter()
         .find(|kind| is_it(kind) && !api_version.starts_with("metrics.k8s.io/"))
     {
-        return Ok((kind.clone(), None));
+        return Ok(kind.clone());
     }
-    let (served, deprecation) = api.discover_with_warning(api_version, plural).await?;
+    let served = api.discover(api_version, plural).await?;
     let kind = served.kinds.into_iter().find(is_it).ok_or_else(Failure::no_such_path)?;
-    Ok((Arc::new(kind), deprecation))
+    Ok(Arc::new(kind))
 }
 
 impl Target {
     /// Finds the target of the path below a group version.
     pub async fn find(api: &Backend, api_version: &str, path: &str) -> Result<Self, Failure> {
         let segments = Segments::of(path);
-        let (kind, deprecation) = kind_of(api, api_version, segments.plural).await?;
+        let kind = kind_of(api, api_version, segments.plural).await?;
         let is_in_scope = match segments.namespace {
             Some(namespace) => kind.namespaced && !namespace.is_empty(),
             None => !kind.namespaced || segments.name.is_empty(),
@@ -117,7 +111,6 @@ impl Target {
         }
         Ok(Target {
             kind,
-            deprecation,
             namespace: decoded(segments.namespace.unwrap_or_default())?,
             name: decoded(segments.name)?,
             subresource: segments.subresource.to_owned(),

@@ -1,13 +1,10 @@
 //! The call `Discover`: lists the kinds that this server serves.
 use crate::{api_services::ExtensionResources, shared_address};
-use http::{HeaderMap, HeaderValue, header};
 use sampan_api::{ApiError, definition, kinds, rpc, views::CustomResourceDefinitionSpec};
 use sampan_auth::{authorization, pki::Identity};
-use sampan_custom::KindVersion;
 use sampan_replica::ReplicaHandle;
 use sampan_state::{Snapshot, features};
 use std::sync::Arc;
-use tonic::metadata::MetadataMap;
 
 /// The sources of discovery.
 pub struct Discovery {
@@ -39,18 +36,6 @@ impl Discovery {
             kube_api: shared_address::of(&state).map_or_else(|| self.kube_api.clone(), |shared| shared.to_string()),
             api_services: self.extensions.describe(&request.api_version, &state),
         })
-    }
-
-    /// Returns the metadata of the response: a `warning` if the request names one custom kind, in a deprecated version.
-    pub(super) fn metadata(&self, request: &rpc::DiscoverRequest) -> MetadataMap {
-        let deprecation = || {
-            let state = self.replica.shared_snapshot();
-            let (group, version) = request.api_version.split_once('/')?;
-            let kind = state.custom_kind(&format!("{}.{group}", request.plural))?;
-            let text = KindVersion::of(&state, kind, version)?.deprecation()?;
-            Some((header::WARNING, HeaderValue::try_from(text).ok()?))
-        };
-        MetadataMap::from_headers(HeaderMap::from_iter(deprecation()))
     }
 }
 

@@ -272,9 +272,7 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn discover(&self, request: Request<rpc::DiscoverRequest>) -> RpcResult<rpc::DiscoverResponse> {
         let who = caller(&request)?;
-        let mut response = answer(self.discovery.discover(&who, request.get_ref()))?;
-        *response.metadata_mut() = self.discovery.metadata(request.get_ref());
-        Ok(response)
+        answer(self.discovery.discover(&who, request.get_ref()))
     }
 
     async fn authorize(&self, request: Request<rpc::AuthorizeRequest>) -> RpcResult<rpc::AuthorizeResponse> {
