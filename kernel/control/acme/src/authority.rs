@@ -6,7 +6,7 @@ use crate::{
     step::RenewalAdvice,
     stored::Stored,
     term::Term,
-    transport::{LastAnswer, Transport},
+    transport::{LastAnswer, Transport, Trusted},
 };
 use http::StatusCode;
 use instant_acme::{Account, AccountBuilder, AccountCredentials, CertificateIdentifier, Error, NewAccount, Problem};
@@ -36,12 +36,12 @@ pub struct Authority<'a> {
 
 impl<'a> Authority<'a> {
     /// Fails while the authority wants no requests.
-    pub async fn new(term: &'a Term, settings: &'a Settings) -> Result<Self, Failure> {
+    pub async fn new(term: &'a Term, settings: &'a Settings, trusted: Trusted) -> Result<Self, Failure> {
         let ledger = Ledger::read(&settings.directory, &term.replica.snapshot());
         ledger.unwrap_or_default().check_pause(term.now())?;
 
         let own = settings.clone();
-        let made = sampan_tasks::spawn_blocking(move || Transport::new(&own)).await;
+        let made = sampan_tasks::spawn_blocking(move || Transport::new(&own, trusted)).await;
         let transport = made.map_err(|error| ApiError::internal(error.to_string()))??;
         Ok(Authority {
             term,

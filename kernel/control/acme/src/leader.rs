@@ -85,7 +85,12 @@ async fn lead(
         drop(state);
         let events = events.clone();
         let leader = Leader {
-            tasks: Arc::new(Tasks { term, settings, events }),
+            tasks: Arc::new(Tasks {
+                term,
+                settings,
+                events,
+                trusted: Arc::default(),
+            }),
             running: JoinSet::new(),
             turns: Turns::default(),
             registration: Registration::default(),

@@ -41,8 +41,7 @@ pub struct Attempt<'a> {
 
 impl Attempt<'_> {
     /// Returns the certificate that it has written to the Secret.
-    pub async fn run(&self) -> Result<Issued, Failure> {
-        let authority = Authority::new(self.term, self.responder.settings).await?;
+    pub async fn run(&self, authority: Authority<'_>) -> Result<Issued, Failure> {
         let stored = Order::of(self.secret, &self.term.replica.snapshot());
         let (order, mut placed) = match stored.and_then(|order| Some((order.url.clone()?, order))) {
             Some((url, order)) => {

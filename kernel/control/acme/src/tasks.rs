@@ -10,6 +10,7 @@ use crate::{
     settings::Settings,
     step,
     term::{Term, status_write},
+    transport::Trusted,
 };
 use futures::FutureExt;
 use sampan_api::{ApiError, Key};
@@ -24,6 +25,7 @@ pub struct Tasks {
     pub term: Term,
     pub settings: Settings,
     pub events: EventRecorder,
+    pub trusted: Trusted,
 }
 
 /// Bounds the time of an exchange. `instant-acme` panics if a directory names an invalid URL.
@@ -39,7 +41,7 @@ async fn guarded<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T,
 impl Tasks {
     /// Returns the failure that it has recorded, if there is one.
     pub async fn register(&self) -> Result<Option<Failure>, ApiError> {
-        let registering = async { Authority::new(&self.term, &self.settings).await?.register().await };
+        let registering = async { self.authority().await?.register().await };
         let result = guarded(registering).await;
 
         let message = result.as_ref().err().map(Failure::message);
@@ -63,7 +65,8 @@ impl Tasks {
             job,
             responder: self.responder(secret, &job.gateways),
         };
-        let failure = match guarded(attempt.run()).await {
+        let ordering = async { attempt.run(self.authority().await?).await };
+        let failure = match guarded(ordering).await {
             Ok(issued) => {
                 self.announce(secret, &issued, referrers);
                 return Ok(());
@@ -97,6 +100,10 @@ impl Tasks {
         recorded.await
     }
 
+    async fn authority(&self) -> Result<Authority<'_>, Failure> {
+        Authority::new(&self.term, &self.settings, self.trusted.clone()).await
+    }
+
     fn responder<'a>(&'a self, secret: &'a Key, gateways: &'a BTreeSet<String>) -> Responder<'a> {
         let Tasks { term, settings, .. } = self;
         Responder {
@@ -108,12 +115,7 @@ impl Tasks {
     }
 
     pub async fn ask(&self, secret: &Key, asked: &Issued) -> Result<(), ApiError> {
-        let asking = async {
-            Authority::new(&self.term, &self.settings)
-                .await?
-                .advice(&asked.id)
-                .await
-        };
+        let asking = async { self.authority().await?.advice(&asked.id).await };
         let advice = match guarded(asking).await {
             Ok(advice) => advice,
             Err(failure) => {

@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use parking_lot::Mutex;
 use reqwest::{Proxy, redirect};
+use rustls_pki_types::CertificateDer;
 use sampan_tls::Proxies;
 use std::{sync::Arc, time::Duration};
 
@@ -28,21 +29,28 @@ pub struct LastAnswer {
     pub retry_after: Option<Duration>,
 }
 
+/// The authorities that verify the directory, for all tasks of one version of the settings. It is empty until they are read.
+pub type Trusted = Arc<Mutex<Vec<CertificateDer<'static>>>>;
+
 /// The client of one task.
 #[derive(Clone)]
 pub struct Transport {
     client: reqwest::Client,
+    trusted: Trusted,
     /// The errors of `instant-acme` have no headers.
     last: Arc<Mutex<LastAnswer>>,
 }
 
 impl Transport {
     /// Blocks while it reads the machine's authorities.
-    pub fn new(settings: &Settings) -> Result<Self, Failure> {
+    pub fn new(settings: &Settings, trusted: Trusted) -> Result<Self, Failure> {
+        let known = trusted.lock().clone();
         let authorities = match settings.ca_bundle.as_str() {
+            _ if !known.is_empty() => known,
             "" => sampan_tls::machine_authorities(),
             bundle => sampan_tls::authorities_in(&STANDARD.decode(bundle).unwrap_or_default()),
         };
+        trusted.lock().clone_from(&authorities);
         if authorities.is_empty() {
             let message =
                 "no authority verifies the directory: install ca-certificates on the servers, or give --ca-file";
@@ -62,6 +70,7 @@ impl Transport {
         let client = builder.proxy(proxy).tls_backend_preconfigured(tls).build();
         Ok(Transport {
             client: client.map_err(|error| Failure::Settings(error.to_string()))?,
+            trusted,
             last: Arc::default(),
         })
     }
@@ -74,7 +83,9 @@ impl Transport {
         *self.last.lock() = LastAnswer::default();
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
-        let mut response = self.client.execute(Request::from_parts(head, body).try_into()?).await?;
+        let sent = self.client.execute(Request::from_parts(head, body).try_into()?).await;
+        // The directory's authority may be missing, and installed before the next attempt.
+        let mut response = sent.inspect_err(|_| self.trusted.lock().clear())?;
 
         let mut body = BytesMut::new();
         while let Some(chunk) = response.chunk().await? {

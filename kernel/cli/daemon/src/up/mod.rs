@@ -49,7 +49,7 @@ pub use servers::{node_access, replace as replace_servers};
 pub use settings::Settings;
 pub use snapshots::key_files as snapshot_key_files;
 
-use crate::{compile, pod_limits};
+use crate::{compile, maintenance::Service, pod_limits};
 use anyhow::Result;
 use sampan_output::terminal;
 use sampan_session::{
@@ -96,7 +96,8 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     settings.compiler = compile::in_child_process();
     let data = settings.data.clone();
     let config_file = settings.config_file.clone();
-    let service = settings.service();
+    let service = Service::of_this_process(config_file.as_deref(), &data).filter(|_| !settings.rootless);
+    settings.service.clone_from(&service);
     let authentication = settings.authentication.clone();
     let snapshots = snapshots::describe(&settings);
 

@@ -85,6 +85,8 @@ pub struct Settings {
     pub snapshots: Option<SnapshotSchedule>,
     /// The file of `--config-file`.
     pub config_file: Option<PathBuf>,
+    /// The installed service, if this process is that.
+    pub service: Option<Service>,
     /// The file with the key of the log and the checkpoints. `None`: one in the data directory.
     pub encryption_key_file: Option<PathBuf>,
     pub audit: Option<sampan_auth::audit::AuditConfig>,
@@ -139,6 +141,7 @@ impl Settings {
             snapshots: None,
             encryption_key_file: None,
             config_file: None,
+            service: None,
             audit: None,
             tracing: None,
             issuer: Default::default(),
@@ -283,7 +286,7 @@ impl Settings {
         config.stores_secrets = self.stores_secrets;
 
         config.registration = self.registration.clone();
-        config.installation = self.service().map(|service| service.format());
+        config.installation = self.service.as_ref().map(Service::format);
         config.registries = self.registries.clone();
         config.shutdown_grace = self.shutdown_grace.clone();
         config.pressure = self.pressure.clone();
@@ -291,11 +294,6 @@ impl Settings {
         config.metrics = self.metrics;
         config.tracer = self.tracer("kubelet");
         Ok(config)
-    }
-
-    /// Returns the installed service, if this process is that.
-    pub(super) fn service(&self) -> Option<Service> {
-        Service::of_this_process(self.config_file.as_deref(), &self.data).filter(|_| !self.rootless)
     }
 
     /// Saves the flags for the next start. Without them a server could come back at another address.
