@@ -1,8 +1,21 @@
 //! Tests of the client with servers of earlier versions, which servers of this build stand in for.
+use futures::StreamExt;
 use harness::test_server::{Done, sampan};
 use sampan_server::{Server, ServerConfig, cluster_object::Build};
 use sampan_session::contexts::{Access, Contexts};
-use std::path::Path;
+use sampan_tls::{Clients, Credentials, TlsIncoming};
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
+use tokio_stream::wrappers::TcpListenerStream;
 
 /// Starts a server that reports a version and a level, and writes the context for it.
 async fn start(dir: &Path, version: &str, level: u32) -> Server {
@@ -29,6 +42,61 @@ async fn start(dir: &Path, version: &str, level: u32) -> Server {
     server
 }
 
+/// Misspells the resources that 0.5 lacks in the bytes of requests, and returns their number.
+fn misspell_new_kinds(bytes: &mut [u8]) -> usize {
+    let mut count = 0;
+    for kind in sampan_api::kinds::all().iter().filter(|kind| kind.level > 13) {
+        let name = kind.resource.as_bytes();
+        while let Some(at) = bytes.windows(name.len()).position(|window| window == name) {
+            bytes[at] = b'x';
+            count += 1;
+        }
+    }
+    count
+}
+
+/// Points the context at a proxy, behind which the server knows only the kinds of 0.5. Counts the requests for others.
+async fn hide_new_kinds(dir: &Path, server: &Server) -> Arc<AtomicUsize> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (front, back) = (listener.local_addr().unwrap(), server.local_addr());
+    let config = std::fs::read_to_string(dir.join("config")).unwrap();
+    let config = config.replace(&back.to_string(), &front.to_string());
+    std::fs::write(dir.join("config"), config).unwrap();
+
+    let authority = server.authority();
+    let own = authority.issue_server("proxy", &["127.0.0.1".to_owned()].into());
+    let own = Credentials::new(&authority.ca_pem(), &own.unwrap()).unwrap();
+    let admin = Credentials::new(&authority.ca_pem(), &authority.issue_admin().unwrap()).unwrap();
+    let dialer = admin.dialer((), "127.0.0.1").unwrap();
+    let connections = TcpListenerStream::new(listener).map(Result::unwrap);
+    let clients = TlsIncoming::new(connections, &own, Clients::Known).unwrap();
+
+    let asked = Arc::new(AtomicUsize::new(0));
+    let count = asked.clone();
+    tokio::spawn(clients.for_each_concurrent(None, move |client| {
+        let (dialer, count) = (dialer.clone(), count.clone());
+        async move {
+            let server = dialer.handshake(TcpStream::connect(back).await.unwrap()).await;
+            let (mut answers, mut to_server) = tokio::io::split(server.unwrap());
+            let (mut requests, mut to_client) = tokio::io::split(client);
+            let forward = async {
+                let mut bytes = vec![0; 1 << 16];
+                while let Ok(length @ 1..) = requests.read(&mut bytes).await {
+                    count.fetch_add(misspell_new_kinds(&mut bytes[..length]), Ordering::SeqCst);
+                    to_server.write_all(&bytes[..length]).await?;
+                    to_server.flush().await?;
+                }
+                std::io::Result::Ok(())
+            };
+            tokio::select! {
+                _ = forward => {}
+                _ = tokio::io::copy(&mut answers, &mut to_client) => {}
+            }
+        }
+    }));
+    asked
+}
+
 fn run(dir: &Path, args: &str) -> Done {
     let output = tokio::task::block_in_place(|| sampan(dir).args(args.split(' ')).output().unwrap());
     Done {
@@ -53,6 +121,32 @@ async fn a_server_before_0_5_gets_no_request() {
     }
     let shop = sampan_api::Key::new("namespaces", "", "shop");
     assert!(server.replica().snapshot().get(&shop).is_none());
+    server.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_work_without_the_kinds_that_a_server_of_0_5_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path(), "0.5.0+a2bab912", 13).await;
+    let asked = hide_new_kinds(dir.path(), &server).await;
+
+    // Such a request would wait for a leader, and this command is for a cluster without one.
+    let done = run(dir.path(), "status --servers-only");
+    assert_eq!((done.code, asked.load(Ordering::SeqCst)), (0, 0), "{done:?}");
+
+    // The plan is complete, and finds the older defaults that this cluster keeps.
+    let codes = [
+        ("status", 0),
+        ("upgrade --plan", 2),
+        ("acme status", 0),
+        ("get maintenances", 0),
+    ];
+    for (args, code) in codes {
+        let done = run(dir.path(), args);
+        assert_eq!(done.code, code, "{args}: {done:?}");
+        assert!(!format!("{done:?}").contains("no resource type"), "{args}: {done:?}");
+        assert!(asked.swap(0, Ordering::SeqCst) > 0, "{args}");
+    }
     server.shutdown().await;
 }
 

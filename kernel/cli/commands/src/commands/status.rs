@@ -92,7 +92,7 @@ impl Overview {
         let found = session.status().await?;
         let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
 
-        let configuration = network_configuration(session).await.unwrap_or_default();
+        let configuration = network_configuration(&found, session).await.unwrap_or_default();
         let mut direct = DirectRoutes::new(NetworkConfiguration::new(&configuration));
         let widening = widening_plugins(session).await?;
         let (ready, nodes) = count_nodes(session, &mut direct).await?;
@@ -178,7 +178,12 @@ fn stale_list(resource: &str) -> rpc::ListRequest {
 }
 
 /// Returns the NetworkConfiguration, if there is one that the user may read. It only explains why a node has no direct routes.
-async fn network_configuration(session: &Session) -> Option<Value> {
+async fn network_configuration(found: &rpc::StatusResponse, session: &Session) -> Option<Value> {
+    // A server that lacks the kind waits for a leader before it says so, also in a stale read.
+    if !found.admits(ingress_limits::RESOURCE) {
+        return None;
+    }
+
     let mut pages = session.pages(stale_list(ingress_limits::RESOURCE)).await.ok()?;
     let page = pages.next().await.ok()??;
     Some(Doc::from_message(page.objects.first()?).ok()?.value)

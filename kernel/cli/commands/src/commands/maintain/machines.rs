@@ -1,7 +1,7 @@
 //! Chooses the machines of a Maintenance, and refuses before anything has changed if one of them could not take its turn.
 use crate::object_names::some_of;
 use anyhow::{Result, ensure};
-use sampan_api::{kinds, pod_model::well_known::MAINTENANCES, rpc, views::Node};
+use sampan_api::{pod_model::well_known::MAINTENANCES, rpc, views::Node};
 use sampan_manifests::doc::{Doc, is_true};
 use sampan_session::Session;
 
@@ -36,9 +36,8 @@ impl Machines {
     }
 
     fn check(&self) -> Result<()> {
-        let level = kinds::of_resource(MAINTENANCES).map_or(0, |kind| kind.level);
         ensure!(
-            self.status.level >= level,
+            self.status.admits(MAINTENANCES),
             "this needs version 0.6 on all servers: upgrade them by hand, as docs/operations/upgrade.md of the manual describes"
         );
         ensure!(!self.nodes.is_empty(), "no node is selected");
