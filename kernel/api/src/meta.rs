@@ -129,6 +129,19 @@ impl Meta {
             .find(|owner| owner.controller == Some(true))
     }
 
+    /// Returns only what tells this revision of the object from others, and the time of its creation.
+    #[must_use]
+    pub fn identity(&self) -> Meta {
+        Meta {
+            name: self.name.clone(),
+            namespace: self.namespace.clone(),
+            uid: self.uid.clone(),
+            resource_version: self.resource_version,
+            creation_timestamp: self.creation_timestamp,
+            ..Meta::default()
+        }
+    }
+
     /// Uses the allocations of other metadata for the collections that are equal.
     pub(crate) fn share_with(&mut self, other: &Meta) {
         self.labels.share_with(&other.labels);

@@ -14,7 +14,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,7 +22,7 @@ from . import announced, health, leaks, protocols, workloads
 from .clients import Rows
 from .cluster import Cluster, Host
 from .faults import FAULTS, Fault, nothing
-from .system import Violation, isolate, now, until
+from .system import Violation, isolate, make_home, now, until
 from .trial import Trial
 
 PROGRAMS = ["ip", "nft", "nsenter", "unshare", "mkfs.ext4", "losetup", "fsfreeze", "openssl", *workloads.PROGRAMS]
@@ -181,19 +180,10 @@ def main() -> int:
     if reason := reason_to_skip():
         print(f"SKIPPED tests/release/chaos/run: {reason}")
         return 0
-    for name in list(os.environ):
-        if name.lower().endswith("_proxy") or name in ("NOTIFY_SOCKET", "SAMPAN_CONFIG", "SAMPAN_TOKEN"):
-            del os.environ[name]
     # Requests to a dead node keep their sockets until they time out.
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    logs = Path(tempfile.mkdtemp(prefix="sampan-chaos-"))
-    logs.chmod(0o755)
-    # The disks and keys are in memory, and go with this process. The host's disk delays no sync.
-    scratch = logs / "scratch"
-    scratch.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "chaos", scratch], check=True)
-    os.environ["HOME"] = str(scratch)
+    logs, scratch = make_home("chaos")
     print(f"seed {options.seed}, {options.binary}, logs in {logs}", flush=True)
     run = Run(options, Cluster(options.binary, scratch, logs, timed=not options.no_time_limits))
     asyncio.run(run.run())

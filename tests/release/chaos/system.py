@@ -5,6 +5,7 @@ import ctypes
 import os
 import socket
 import subprocess
+import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -29,6 +30,22 @@ def isolate() -> None:
     """Moves this process into a network that leads nowhere, with private mounts. It must have one thread."""
     check_errno(libc.unshare(CLONE_NEWNET | CLONE_NEWNS))
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+
+
+def make_home(name: str) -> tuple[Path, Path]:
+    """Drops the user's settings from the environment. Returns a directory for logs, and the mounted new home."""
+    for key in list(os.environ):
+        if key.lower().endswith("_proxy") or key in ("NOTIFY_SOCKET", "SAMPAN_CONFIG", "SAMPAN_TOKEN"):
+            del os.environ[key]
+
+    logs = Path(tempfile.mkdtemp(prefix=f"sampan-{name}-"))
+    logs.chmod(0o755)
+    # The disks and keys are in memory, and go with this process. The host's disk delays no sync.
+    scratch = logs / "scratch"
+    scratch.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", name, scratch], check=True)
+    os.environ["HOME"] = str(scratch)
+    return logs, scratch
 
 
 def socket_in(namespace: Path, kind: socket.SocketKind) -> socket.socket:

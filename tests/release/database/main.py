@@ -9,11 +9,10 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
 from chaos.cluster import Cluster
-from chaos.system import Violation, isolate, now
+from chaos.system import Violation, isolate, make_home, now
 
 from . import image
 from .faults import FAULTS
@@ -82,16 +81,7 @@ def main() -> int:
     binary, faults = parse_options()
     archive = image.build(binary)
     isolate()
-    for name in list(os.environ):
-        if name.lower().endswith("_proxy") or name in ("NOTIFY_SOCKET", "SAMPAN_CONFIG", "SAMPAN_TOKEN"):
-            del os.environ[name]
-
-    logs = Path(tempfile.mkdtemp(prefix="sampan-database-"))
-    logs.chmod(0o755)
-    scratch = logs / "scratch"
-    scratch.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "database", scratch], check=True)
-    os.environ["HOME"] = str(scratch)
+    logs, scratch = make_home("database")
     print(f"{binary}, logs in {logs}", flush=True)
 
     cluster = Cluster(binary, scratch, logs, timed=False, machines=3, kind=Server)

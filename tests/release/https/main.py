@@ -2,16 +2,14 @@
 
 import argparse
 import asyncio
-import os
 import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
 from chaos.cluster import Cluster
-from chaos.system import Violation, isolate
+from chaos.system import Violation, isolate, make_home
 
 from .cases import CASES
 from .site import Site
@@ -54,16 +52,7 @@ async def run(site: Site, name: str) -> bool:
 def main() -> int:
     options = parse_options()
     isolate()
-    for name in list(os.environ):
-        if name.lower().endswith("_proxy") or name in ("NOTIFY_SOCKET", "SAMPAN_CONFIG", "SAMPAN_TOKEN"):
-            del os.environ[name]
-
-    logs = Path(tempfile.mkdtemp(prefix="sampan-https-"))
-    logs.chmod(0o755)
-    scratch = logs / "scratch"
-    scratch.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "https", scratch], check=True)
-    os.environ["HOME"] = str(scratch)
+    logs, scratch = make_home("https")
 
     cluster = Cluster(options.binary.resolve(), scratch, logs, timed=False, machines=CASES[options.case][1])
     cluster.timeout = options.timeout

@@ -1,5 +1,5 @@
 //! The subresource `scale`: the Scale of an object, and the changes that a write of a Scale could make.
-use sampan_api::{Key, LabelSelector, Meta, Object, definition::ScalePaths, kinds};
+use sampan_api::{Key, LabelSelector, Object, definition::ScalePaths, kinds};
 use sampan_custom::{
     KindVersion,
     objects::{set_value_at, value_at},
@@ -26,18 +26,10 @@ pub fn of(stored: &Object, paths: Option<&ScalePaths>) -> Object {
     };
     let status = json!({"replicas": found.unwrap_or(0), "selector": selector.unwrap_or_default()});
 
-    let meta = &stored.metadata;
     let scale = Object {
         api_version: "autoscaling/v1".to_owned(),
         kind: "Scale".to_owned(),
-        metadata: Meta {
-            name: meta.name.clone(),
-            namespace: meta.namespace.clone(),
-            uid: meta.uid.clone(),
-            resource_version: meta.resource_version,
-            creation_timestamp: meta.creation_timestamp,
-            ..Meta::default()
-        },
+        metadata: stored.metadata.identity(),
         ..Object::default()
     };
     scale

@@ -1,6 +1,6 @@
 //! The parts of other nodes' objects that an agent gets. The servers reduce the answers to the calls that agents of all versions
 //! make, so no right depends on the version that a node reports.
-use sampan_api::{Key, Meta, Object, json::FieldValue, storage};
+use sampan_api::{Key, Object, json::FieldValue, storage};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::sync::Arc;
@@ -55,14 +55,7 @@ pub fn reduced(object: &Object) -> Object {
     let mut reduced = Object {
         api_version: object.api_version.clone(),
         kind: object.kind.clone(),
-        metadata: Meta {
-            name: meta.name.clone(),
-            namespace: meta.namespace.clone(),
-            uid: meta.uid.clone(),
-            resource_version: meta.resource_version,
-            creation_timestamp: meta.creation_timestamp,
-            ..Meta::default()
-        },
+        metadata: meta.identity(),
         ..Object::default()
     };
     let (spec, status) = match object.kind.as_str() {
