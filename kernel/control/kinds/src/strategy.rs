@@ -45,7 +45,7 @@ pub struct Strategy {
     pub is_labelled_by_template: bool,
     /// True if the right to delete an object does not show its content, and each event of a watch is authorized.
     pub is_confidential: bool,
-    /// True if an agent creates its own object, with its status.
+    /// True if an agent creates its own object. As in Kubernetes, a new one keeps its status, whoever creates it.
     pub is_registered_by_agent: bool,
     /// Checks the rules beyond types. The fields have their types, but may lack their defaults.
     pub validate: fn(&Document, &mut Causes),

@@ -59,8 +59,11 @@ pub fn prepare_creation(document: &mut Document) {
     document.metadata.deletion_grace_period_seconds = None;
     // Without the subresource, the status of a custom object is a field like any other.
     if !document.is_custom() {
-        document.remove("status");
-        (table::of(&document.kind).prepare_creation)(document);
+        let strategy = table::of(&document.kind);
+        if !strategy.is_registered_by_agent {
+            document.remove("status");
+        }
+        (strategy.prepare_creation)(document);
     }
 }
 

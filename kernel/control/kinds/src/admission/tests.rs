@@ -177,6 +177,14 @@ fn a_namespace_has_its_finalizer() {
     assert_eq!(object["status"], json!({"phase": "Active"}));
 }
 
+#[test]
+fn a_new_node_keeps_its_status() {
+    let json = br#"{"apiVersion":"v1","kind":"Node","metadata":{"name":"n"},"status":{"capacity":{"cpu":"1"}}}"#;
+    let mut object = read(json, "default").unwrap().1;
+    prepare_creation(&mut object);
+    assert_eq!(object["status"]["capacity"], json!({"cpu": "1"}));
+}
+
 fn fields(kind: &str, stored: &Value, next: &Value) -> Vec<String> {
     let object = |value: &Value| {
         let mut value = value.clone();

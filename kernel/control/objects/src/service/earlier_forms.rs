@@ -18,6 +18,10 @@ impl Writer {
                 .await?;
             rights::authorize_creation(&self.replica, who, &manifest.key, &manifest.document)?;
 
+            // A Node that was ready at its deletion must get no pods before its agent is back.
+            if manifest.custom.is_none() {
+                manifest.document.remove("status");
+            }
             manifest.prepare_creation();
             manifest.document.metadata.managed_fields = object.metadata.managed_fields.clone();
             manifest.restores = manifest.custom.is_some().then(|| Box::new(object.clone()));

@@ -166,8 +166,6 @@ impl<'a> PlanAdmission<'a> {
     fn create(&self, key: &Key, object: &mut Object, json: Option<&[u8]>) -> Result<(), ApiError> {
         check_depths(object, json)?;
         object.metadata.name = key.name.to_string();
-        // Agents register nodes with their status; the status of other objects is set by their controllers.
-        let keeps_status = strategy_of(&key.resource).is_registered_by_agent;
         Document::edit(object, |object| {
             if object.kind == "Pod" {
                 admission::admit_planned_pod(&request(key, None, self.state), object)?;
@@ -178,11 +176,7 @@ impl<'a> PlanAdmission<'a> {
                 self.check_author(key, None, object)?;
                 check(key, None, object, self.state)?;
             }
-            let node = keeps_status.then(|| object.clone());
             prepare_creation(object);
-            if let Some(node) = node {
-                object.take_from(&node, "status");
-            }
             Ok(())
         })
     }
