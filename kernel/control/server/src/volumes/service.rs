@@ -1,5 +1,5 @@
 //! The gRPC service for the files of claims. It forwards calls to the node that has the volume.
-use crate::node_clients::{NodeClient, NodeClients, is_ready};
+use crate::node_clients::{NodeClient, NodeClients, address, is_ready};
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
     ApiError, Key, Object, Operation, Selection, Write,
@@ -31,14 +31,7 @@ impl rpc::volumes_server::Volumes for Volumes {
     async fn measure(&self, request: Request<rpc::MeasureVolumesRequest>) -> RpcResult<rpc::MeasureVolumesResponse> {
         authorization::check_admin(&caller(&request)?, "measure volumes")?;
         let request = request.into_inner();
-        let with_volumes: BTreeSet<String> = {
-            let state = self.replica.snapshot();
-            let volumes = Selection::of(storage::VOLUMES);
-            state
-                .list(&volumes)
-                .filter_map(|(_, volume)| volume.metadata.labels.get(storage::NODE_LABEL).cloned())
-                .collect()
-        };
+        let expected = nodes_with_data(request.only_deleted, &self.replica.snapshot());
 
         // Any node may have data whose volume is gone, as after a restore.
         let nodes = self.nodes.each_node("")?.into_iter();
@@ -61,8 +54,7 @@ impl rpc::volumes_server::Volumes for Volumes {
                     response.volumes.append(&mut measured.volumes);
                     response.deleted.append(&mut measured.deleted);
                 }
-                // Any node may keep deleted volumes.
-                Err(_) if !with_volumes.contains(&node) && !request.only_deleted => {}
+                Err(_) if !expected.contains(&node) => {}
                 Err(error) => response.problems.push(rpc::NodeProblem {
                     node,
                     message: error.message,
@@ -152,6 +144,21 @@ impl Volumes {
         }
         self.nodes.node(&node)
     }
+}
+
+/// Returns the nodes without whose answers a list of volumes is incomplete. Any node that has had an agent may keep deleted ones.
+fn nodes_with_data(is_about_deleted: bool, state: &Snapshot) -> BTreeSet<String> {
+    let volumes = Selection::of(storage::VOLUMES);
+    let of_volume = |(_, volume): (Key, Arc<Object>)| volume.metadata.labels.get(storage::NODE_LABEL).cloned();
+    let mut names = BTreeSet::from_iter(state.list(&volumes).filter_map(of_volume));
+
+    if is_about_deleted {
+        let nodes = Selection::of("nodes");
+        let has_had_agent = |(_, node): &(Key, Arc<Object>)| address(&node.field_value("status")).is_some();
+        let with_agent = state.list(&nodes).filter(has_had_agent);
+        names.extend(with_agent.map(|(key, _)| key.name.to_string()));
+    }
+    names
 }
 
 /// Returns the volume that a claim is bound to.

@@ -55,3 +55,17 @@ async fn a_node_cannot_reach_the_files_of_volumes() {
     assert_eq!(codes, [tonic::Code::PermissionDenied; 5]);
     server.stop().await;
 }
+
+#[tokio::test]
+async fn only_a_node_that_has_had_an_agent_may_keep_deleted_volumes() {
+    let server = TestServer::start().await;
+    crate::nodes::register(&server, "away").await;
+    let bare = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "bare"}});
+    server.objects().create(bare).await.unwrap();
+
+    let request = rpc::MeasureVolumesRequest { only_deleted: true };
+    let measured = VolumesClient::new(server.admin()).measure(request).await.unwrap();
+    let silent = Vec::from_iter(measured.get_ref().problems.iter().map(|problem| problem.node.as_str()));
+    assert_eq!(silent, ["away"]);
+    server.stop().await;
+}
