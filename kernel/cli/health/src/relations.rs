@@ -41,6 +41,8 @@ pub struct Relations<'a> {
     now: Moment,
     warnings: Warnings<'a>,
     index: Index<'a>,
+    /// By the UID of a budget.
+    overlaps: HashMap<&'a str, Problem>,
     /// The name of a node without root, if there is one.
     rootless: Option<&'a str>,
     /// The ports that have a ready endpoint, by the namespace and name of their Service.
@@ -65,13 +67,15 @@ impl<'a> Relations<'a> {
         let is_rootless = |node: &&Facts| matches!(&node.detail, Detail::Node(own) if own.is_rootless);
         let rootless = inventory.all("nodes").find(is_rootless);
         let nodes = inventory.complete("nodes");
+        let index = Index::new(inventory);
 
         Relations {
             inventory,
             namespace,
             now,
             warnings: Warnings::new(inventory),
-            index: Index::new(inventory),
+            overlaps: budgets::overlaps(inventory, &index),
+            index,
             rootless: rootless.map(|node| node.object.name.as_str()),
             served,
             busy: troubled_pods.filter_map(|pod| pod.owner.as_ref()).collect(),
@@ -171,7 +175,7 @@ impl<'a> Relations<'a> {
                 self.nodes.as_ref().is_none_or(|all| all.contains(&volume.node)),
                 self.namespace,
             ),
-            Detail::Budget(selector) => budgets::overlap(facts, selector, self.inventory, &self.index),
+            Detail::Budget(_) => self.overlaps.get(facts.uid.as_str()).cloned(),
             Detail::Deadline(problem) => (self.age(problem) > Some(0)).then(|| problem.clone()),
             Detail::Webhooks { services } => services
                 .iter()
