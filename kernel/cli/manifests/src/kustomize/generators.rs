@@ -198,12 +198,13 @@ fn add(mut resource: Resource, behavior: &str, resources: &mut Resources) -> Res
             "the behavior \"{other}\" is not one of create, merge and replace"
         ),
     };
-    let is_meant = |known: &&mut Resource| {
+    let is_meant = |known: &Resource| {
         let name = (resource.namespace(), resource.name());
         known.kind() == resource.kind() && known.names().any(|known| known == name)
     };
-    let mut found = resources.all.iter_mut().filter(is_meant);
-    let (Some(old), None) = (found.next(), found.next()) else {
+    let mut found = resources.named(resource.name());
+    found.retain(|position| is_meant(&resources.all[*position]));
+    let [position] = found[..] else {
         refuse!(
             Invalid,
             "there is not one {} \"{}\" to {behavior}",
@@ -212,6 +213,7 @@ fn add(mut resource: Resource, behavior: &str, resources: &mut Resources) -> Res
         );
     };
 
+    let old = &mut resources.all[position];
     let before = &old.manifest.value;
     let next = &mut resource.manifest.value;
     let mut metadata = before[AnyObject::METADATA].clone();

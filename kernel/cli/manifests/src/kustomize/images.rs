@@ -9,6 +9,7 @@ use crate::{
     manifest::Manifest,
 };
 use serde_json::Value;
+use std::collections::HashMap;
 
 /// Fields with images in a pod's spec.
 const IMAGES: [&[&str]; 3] = [
@@ -22,6 +23,16 @@ pub fn run(images: &[Image], resources: &mut Resources) {
     if images.is_empty() {
         return;
     }
+    let mut positions = HashMap::<&str, Vec<usize>>::new();
+    for (position, image) in images.iter().enumerate() {
+        positions.entry(image.name.as_str()).or_default().push(position);
+    }
+    // An entry also applies to the new name that an earlier one has given.
+    let next_entry = |reference: &str, first: usize| {
+        let of_name = positions.get(split(reference).0)?;
+        of_name.iter().copied().find(|position| *position >= first)
+    };
+
     for resource in &mut resources.all {
         let Some(spec) = pod_spec(resource.kind()) else {
             continue;
@@ -29,10 +40,13 @@ pub fn run(images: &[Image], resources: &mut Resources) {
         for field in IMAGES {
             let path = [spec, field].concat();
             each(&mut resource.manifest.value, &path, &mut |value: &mut Value| {
-                for image in images {
-                    if let Some(changed) = value.as_str().and_then(|text| image.replace(text)) {
-                        *value = Value::String(changed);
+                let Value::String(reference) = value else { return };
+                let mut first = 0;
+                while let Some(position) = next_entry(reference, first) {
+                    if let Some(changed) = images[position].replace(reference) {
+                        *reference = changed;
                     }
+                    first = position + 1;
                 }
             });
         }
@@ -89,14 +103,12 @@ fn split(reference: &str) -> (&str, &str, &str) {
 pub fn set_replicas(replicas: &[Replica], source: &Manifest, resources: &mut Resources) -> Result<()> {
     for (index, replica) in replicas.iter().enumerate() {
         let mut found = false;
-        for resource in &mut resources.all {
-            let is_named = resource.names().any(|(_, name)| name == replica.name);
-            if !is_named
-                || !matches!(
-                    resource.kind(),
-                    "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController"
-                )
-            {
+        for position in resources.named(&replica.name) {
+            let resource = &mut resources.all[position];
+            if !matches!(
+                resource.kind(),
+                "Deployment" | "ReplicaSet" | "StatefulSet" | "ReplicationController"
+            ) {
                 continue;
             }
             found = true;

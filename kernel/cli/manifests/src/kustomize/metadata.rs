@@ -70,6 +70,7 @@ pub fn run(kustomization: &Kustomization, resources: &mut Resources) {
         add_labels(&kustomization.common_labels, true, true, resource);
         add_texts("annotations", &kustomization.common_annotations, true, resource);
     }
+    (0..resources.all.len()).for_each(|position| resources.note_names(position));
 }
 
 fn set_namespace(namespace: &str, resource: &mut Resource) {

@@ -30,8 +30,9 @@ pub fn run(
         let place = || source.place(field);
         let changes = read(patch, directory).at(place)?;
         apply(&changes, patch.target.as_ref(), &place(), resources).at(place)?;
-        // A patch can delete an object.
-        resources.all.retain(|resource| !resource.manifest.value.is_null());
+    }
+    if resources.all.iter().any(Resource::is_deleted) {
+        resources.compact();
     }
     Ok(())
 }
@@ -63,18 +64,29 @@ fn apply(changes: &[Value], target: Option<&Selector>, place: &str, resources: &
         refuse!(Invalid, "a patch with a target has one document");
     };
     let matcher = Matcher::new(target)?;
-    let mut found = false;
-    for resource in resources.all.iter_mut().filter(|resource| matcher.matches(resource)) {
-        found = true;
-        match change {
-            Value::Array(_) => edit(resource, change)?,
-            change => merge(resource, change)?,
-        }
-    }
-    if !found {
+    let mut found = if is_literal(&target.name) {
+        resources.named(&target.name)
+    } else {
+        Vec::from_iter(0..resources.all.len())
+    };
+    found.retain(|position| matcher.matches(&resources.all[*position]));
+    if found.is_empty() {
         messages::warn(&format!("{place}: the target matches no object"));
     }
+
+    for position in found {
+        match change {
+            Value::Array(_) => edit(&mut resources.all[position], change)?,
+            change => merge(&mut resources.all[position], change)?,
+        }
+        resources.note_names(position);
+    }
     Ok(())
+}
+
+/// Reports whether an expression matches only its own text.
+fn is_literal(pattern: &str) -> bool {
+    !pattern.is_empty() && pattern.chars().all(|sign| sign.is_ascii_alphanumeric() || sign == '-')
 }
 
 /// Returns the object that a patch names.
@@ -83,16 +95,18 @@ fn find<'a>(patch: &Value, resources: &'a mut Resources) -> Result<&'a mut Resou
     let kind = patch.kind();
     let name = patch.metadata().name();
     let namespace = or_default(patch.metadata().namespace());
-    let is_meant = |resource: &&mut Resource| {
-        resource.api_version() == patch.api_version()
+    let is_meant = |resource: &Resource| {
+        !resource.is_deleted()
+            && resource.api_version() == patch.api_version()
             && resource.kind() == kind
             && resource.names().any(|known| known == (namespace, name))
     };
 
-    let mut found = resources.all.iter_mut().filter(is_meant);
-    match (found.next(), found.next()) {
-        (Some(resource), None) => Ok(resource),
-        (None, _) => refuse!(
+    let mut found = resources.named(name);
+    found.retain(|position| is_meant(&resources.all[*position]));
+    match found[..] {
+        [position] => Ok(&mut resources.all[position]),
+        [] => refuse!(
             Invalid,
             "the patch is for the {kind} \"{name}\", which is not in the kustomization"
         ),
@@ -172,7 +186,8 @@ impl Matcher {
             .unwrap_or(("", resource.api_version()));
         let metadata = AnyObject::new(&resource.manifest.value).metadata();
 
-        is(&self.group, group)
+        !resource.is_deleted()
+            && is(&self.group, group)
             && is(&self.version, version)
             && is(&self.kind, resource.kind())
             && resource.names().any(|(_, name)| is(&self.name, name))

@@ -5,7 +5,7 @@ use crate::{
     manifest::Manifest,
 };
 use sampan_api::views::ObjectMeta;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The namespace of objects that name none, where namespaces are compared.
 const DEFAULT_NAMESPACE: &str = "default";
@@ -58,6 +58,10 @@ impl Resource {
         or_default(AnyObject::new(&self.manifest.value).metadata().namespace())
     }
 
+    pub fn is_deleted(&self) -> bool {
+        self.manifest.value.is_null()
+    }
+
     /// Returns the names that the object had, and the current one.
     pub fn names(&self) -> impl Iterator<Item = (&str, &str)> {
         let earlier = self.earlier.iter();
@@ -101,6 +105,8 @@ pub struct Resources {
     pub all: Vec<Resource>,
     /// Identities of all objects at the time when they were added.
     known: HashSet<[String; 4]>,
+    /// The positions in `all` by each name that an object has or had.
+    positions: HashMap<String, BTreeSet<usize>>,
 }
 
 impl Resources {
@@ -125,7 +131,27 @@ impl Resources {
             );
         }
         self.all.push(resource);
+        self.note_names(self.all.len() - 1);
         Ok(())
+    }
+
+    /// Returns the positions of the objects that have or had a name.
+    pub fn named(&self, name: &str) -> Vec<usize> {
+        Vec::from_iter(self.positions.get(name).into_iter().flatten().copied())
+    }
+
+    /// Lets [`Resources::named`] find an object that may have a new name.
+    pub fn note_names(&mut self, position: usize) {
+        for (_, name) in self.all[position].names() {
+            self.positions.entry(name.to_owned()).or_default().insert(position);
+        }
+    }
+
+    /// Removes the objects that patches have deleted, and notes the positions and names of all others.
+    pub fn compact(&mut self) {
+        self.all.retain(|resource| !resource.is_deleted());
+        self.positions.clear();
+        (0..self.all.len()).for_each(|position| self.note_names(position));
     }
 
     /// Adds the objects of a base.

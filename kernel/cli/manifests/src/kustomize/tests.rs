@@ -146,6 +146,25 @@ fn overlays_patch_and_merge_their_bases() {
 }
 
 #[test]
+fn later_entries_find_what_earlier_ones_have_renamed_or_left() {
+    let kustomization = "\
+resources: [web.yaml]
+namePrefix: a-
+patches:
+- patch: '{apiVersion: v1, kind: ServiceAccount, metadata: {name: web}, $patch: delete}'
+- {target: {name: web}, patch: '[{op: replace, path: /metadata/name, value: shop}]'}
+- {target: {name: shop}, patch: '[{op: add, path: /spec/paused, value: true}]'}
+replicas: [{name: a-shop, count: 2}]
+images: [{name: httpd, newTag: '1'}, {name: nginx, newName: httpd}, {name: httpd, tagSuffix: -b}]
+";
+    let objects = Files::new(&[("kustomization.yaml", kustomization), ("web.yaml", WEB)]).objects("");
+    assert_eq!(names(&objects), ["Deployment/a-shop"]);
+    let spec = &objects[0]["spec"];
+    assert_eq!((&spec["paused"], &spec["replicas"]), (&json!(true), &json!(2)));
+    assert_eq!(text(spec, "/template/spec/containers/0/image"), "httpd:1.25-b");
+}
+
+#[test]
 fn one_base_can_be_used_twice() {
     let files = Files::new(&[
         ("base/web.yaml", WEB),
