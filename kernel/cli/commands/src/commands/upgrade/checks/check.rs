@@ -4,10 +4,11 @@ use label_selector::Selector;
 use sampan_api::{
     Key,
     runtime_class::level_of_runtime,
-    views::{LabelSelector, NetworkPolicy, Node, Pod},
+    views::{LabelSelector, Map, NetworkPolicy, Node, Pod},
 };
 use sampan_manifests::doc::Doc;
 use serde::Deserialize;
+use std::collections::HashMap;
 
 pub const INGRESSES: &str = sampan_api::ingress_references::INGRESSES;
 pub const POLICIES: &str = "networkpolicies.networking.k8s.io";
@@ -79,7 +80,45 @@ pub fn agent_level(node: &Doc) -> Option<u32> {
     level_of_runtime(Node::new(&node.value).status().node_info().container_runtime_version())
 }
 
-/// Returns whether a NetworkPolicy applies to a pod.
-pub fn selects_pod(policy: &Doc, pod: &Doc) -> bool {
-    policy.namespace() == pod.namespace() && selects(NetworkPolicy::new(&policy.value).spec().pod_selector(), pod)
+type Label<'a> = (&'a str, &'a str);
+
+/// The unfinished pods by namespace and label. `None` has all of a namespace.
+pub struct LabelledPods<'a>(HashMap<(&'a str, Option<Label<'a>>), Vec<&'a Doc>>);
+
+impl<'a> LabelledPods<'a> {
+    pub fn new(inventory: &'a Inventory) -> Self {
+        let mut index = HashMap::<_, Vec<_>>::new();
+        for pod in unfinished_pods(inventory) {
+            for label in pod.metadata().labels().iter().map(Some).chain([None]) {
+                index.entry((pod.namespace(), label)).or_default().push(pod);
+            }
+        }
+        LabelledPods(index)
+    }
+
+    /// Returns the pods of a namespace that have all of some labels.
+    pub fn with(&self, namespace: &'a str, labels: Map<'a, &'a str>) -> Vec<&'a Doc> {
+        let labelled = |label| self.0.get(&(namespace, label)).map_or(&[][..], Vec::as_slice);
+        let lists = labels.iter().map(Some).chain([None]).map(labelled);
+        let shortest = lists.min_by_key(|list| list.len()).unwrap_or_default();
+
+        let has_all = |pod: &&Doc| {
+            let own = pod.metadata().labels();
+            labels.iter().all(|(key, value)| own.get(key) == Some(value))
+        };
+        Vec::from_iter(shortest.iter().copied().filter(has_all))
+    }
+
+    /// Returns by its key each pod that some of these NetworkPolicies apply to, with those.
+    pub fn policies(&self, policies: impl Iterator<Item = &'a Doc>) -> HashMap<Key, Vec<&'a Doc>> {
+        let mut of_pods = HashMap::<_, Vec<_>>::new();
+        for policy in policies {
+            let selector = NetworkPolicy::new(&policy.value).spec().pod_selector();
+            let candidates = self.with(policy.namespace(), selector.match_labels());
+            for pod in candidates.into_iter().filter(|pod| selects(selector, pod)) {
+                of_pods.entry(pod.key()).or_default().push(policy);
+            }
+        }
+        of_pods
+    }
 }

@@ -15,7 +15,7 @@ use sampan_api::{
     views::{ConfigMap, HTTPIngressPath, Ingress, IngressClass, IngressRule, IngressSpec, IngressTLS},
 };
 use sampan_manifests::doc::Doc;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 pub const CHECKS: &[Check] = &[
     Check {
@@ -179,16 +179,13 @@ fn patterns_beside_restrictions(inventory: &Inventory) -> Vec<Finding> {
             .any(|name| has(ingress, &format!("nginx.ingress.kubernetes.io/{name}")))
     };
 
-    let restricted = Vec::from_iter(
-        inventory
-            .all(INGRESSES)
-            .filter(|ingress| !restrictions(ingress).is_empty()),
-    );
+    let mut restricted = HashMap::<&str, Vec<&Doc>>::new();
+    for ingress in inventory.all(INGRESSES).filter(|one| !restrictions(one).is_empty()) {
+        hosts(ingress).for_each(|host| restricted.entry(host).or_default().push(ingress));
+    }
     described(inventory.all(INGRESSES).filter(has_patterns), |ingress| {
-        let shares_host = |other: &Doc| hosts(other).any(|host| hosts(ingress).any(|own| own == host));
-        let others = restricted
-            .iter()
-            .filter(|other| shares_host(other) && restrictions(other) != restrictions(ingress));
+        let beside = hosts(ingress).filter_map(|host| restricted.get(host)).flatten();
+        let others = beside.filter(|other| restrictions(other) != restrictions(ingress));
         joined(others.map(|other| format!("ingress/{} -n {}", other.name(), other.namespace())))
     })
 }

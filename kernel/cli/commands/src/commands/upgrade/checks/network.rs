@@ -1,5 +1,5 @@
 //! Changes for Services, NetworkPolicies and DNS.
-use super::check::{Check, Finding, POLICIES, described, joined, selects_pod, those, unfinished_pods};
+use super::check::{Check, Finding, LabelledPods, POLICIES, described, joined, those, unfinished_pods};
 use crate::commands::upgrade::inventory::Inventory;
 use network_annotations::service::SOURCE_RANGES;
 use sampan_api::{
@@ -11,6 +11,7 @@ use sampan_api::{
 };
 use sampan_corefile::Translation;
 use sampan_manifests::doc::Doc;
+use std::collections::BTreeSet;
 
 pub const CHECKS: &[Check] = &[
     Check {
@@ -106,16 +107,13 @@ fn unenforced_pods(inventory: &Inventory) -> Vec<Finding> {
         let node = Node::new(&node.value);
         node.metadata().annotations().contains_key(NODE_ANNOTATION) && node.spec().pod_cidr().is_empty()
     };
-    let nodes = Vec::from_iter(inventory.all("nodes").filter(is_rootless).map(Doc::name));
+    let nodes = BTreeSet::from_iter(inventory.all("nodes").filter(is_rootless).map(Doc::name));
     let pods = unfinished_pods(inventory).filter(|pod| nodes.contains(&Pod::new(&pod.value).spec().node_name()));
 
+    let policies = LabelledPods::new(inventory).policies(inventory.all(POLICIES));
     described(pods, |pod| {
-        joined(
-            inventory
-                .all(POLICIES)
-                .filter(|policy| selects_pod(policy, pod))
-                .map(|policy| format!("networkpolicy/{}", policy.name())),
-        )
+        let own = policies.get(&pod.key())?.iter();
+        joined(own.map(|policy| format!("networkpolicy/{}", policy.name())))
     })
 }
 

@@ -1,5 +1,5 @@
 //! Changes for the objects of the Gateway API, and for the backends of routes and Ingresses.
-use super::check::{Check, Finding, INGRESSES, POLICIES, described, joined, selects_pod, those, unfinished_pods};
+use super::check::{Check, Finding, INGRESSES, LabelledPods, POLICIES, described, joined, those, unfinished_pods};
 use crate::{
     any_object::{SPEC, metadata_of},
     commands::upgrade::inventory::Inventory,
@@ -217,9 +217,10 @@ fn admit_proxy(peers: List<'_, NetworkPolicyPeer<'_>>) -> bool {
 
 /// Returns the backends with pods that no policy opens to the proxy, each with the policies that select those pods.
 fn isolated_backends(inventory: &Inventory) -> Vec<Finding> {
-    let policies = Vec::from_iter(inventory.all(POLICIES).filter(|policy| is_of_type(policy, "Ingress")));
+    let pods = LabelledPods::new(inventory);
+    let policies = pods.policies(inventory.all(POLICIES).filter(|policy| is_of_type(policy, "Ingress")));
     let closing = |pod: &Doc| {
-        let selecting = Vec::from_iter(policies.iter().copied().filter(|policy| selects_pod(policy, pod)));
+        let selecting = policies.get(&pod.key()).cloned().unwrap_or_default();
         let mut rules = selecting.iter().flat_map(|policy| policy_spec(policy).ingress());
         let is_open = rules.any(|rule| admit_proxy(rule.from()));
         if is_open { Vec::new() } else { selecting }
@@ -227,14 +228,8 @@ fn isolated_backends(inventory: &Inventory) -> Vec<Finding> {
 
     described(backends(inventory).into_iter(), |service| {
         let selector = Some(Service::new(&service.value).spec().selector()).filter(|labels| !labels.is_empty())?;
-        let is_selected = |pod: &&Doc| {
-            let labels = metadata_of(&pod.value).labels();
-            pod.namespace() == service.namespace() && selector.iter().all(|(key, value)| labels.get(key) == Some(value))
-        };
-        let pods = unfinished_pods(inventory).filter(is_selected);
-        joined(
-            pods.flat_map(&closing)
-                .map(|policy| format!("networkpolicy/{}", policy.name())),
-        )
+        let selected = pods.with(service.namespace(), selector);
+        let closed_by = selected.into_iter().flat_map(&closing);
+        joined(closed_by.map(|policy| format!("networkpolicy/{}", policy.name())))
     })
 }

@@ -96,20 +96,20 @@ fn is_wasm_without_store(pod: &Doc) -> bool {
 }
 
 fn claims_without_template(inventory: &Inventory) -> Vec<Finding> {
-    // The claim of a set's pod is named TEMPLATE-SET-ORDINAL.
-    let template_of = |claim: &Doc, set: &Doc| {
-        let (rest, ordinal) = claim.name().rsplit_once('-')?;
-        let template = rest.strip_suffix(set.name())?.strip_suffix('-')?;
-        (claim.namespace() == set.namespace() && ordinal.parse::<u32>().is_ok()).then(|| template.to_owned())
-    };
+    let sets = inventory.all("statefulsets.apps");
+    let by_name = BTreeMap::from_iter(sets.map(|set| ((set.namespace(), set.name()), set)));
     let has_template = |set: &Doc, name: &str| {
         let mut templates = StatefulSet::new(&set.value).spec().volume_claim_templates().iter();
         templates.any(|template| template.metadata().name() == name)
     };
 
     described(inventory.all(storage::CLAIMS), |claim| {
-        let sets = inventory.all("statefulsets.apps");
-        let sets = Vec::from_iter(sets.filter_map(|set| Some((set, template_of(claim, set)?))));
+        // The claim of a set's pod is named TEMPLATE-SET-ORDINAL, and both names may have dashes.
+        let (rest, ordinal) = claim.name().rsplit_once('-')?;
+        ordinal.parse::<u32>().ok()?;
+        let set_after = |dash: usize| Some((*by_name.get(&(claim.namespace(), &rest[dash + 1..]))?, &rest[..dash]));
+        let sets = Vec::from_iter(rest.match_indices('-').filter_map(|(dash, _)| set_after(dash)));
+
         let is_named = sets.iter().any(|(set, template)| has_template(set, template));
         joined(
             sets.iter()
