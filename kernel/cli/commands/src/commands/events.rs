@@ -60,7 +60,7 @@ pub async fn run(args: &EventsArgs, session: &Session) -> Result<()> {
     let selection = args.selection(session)?;
     let listed = session.list(&selection).await?;
     let mut docs: Vec<Doc> = listed.objects.into_iter().filter(|doc| args.wants(doc)).collect();
-    docs.sort_by_key(|event| chronology(&event.value));
+    docs.sort_by_cached_key(|event| chronology(&event.value));
 
     let format = args.output.clone().unwrap_or_default();
     let kind = targets::kind("events")?;

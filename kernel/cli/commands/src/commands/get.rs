@@ -8,7 +8,7 @@ use sampan_output::{
     Table,
     formats::{
         Format,
-        merged::{self, SortKey, compare},
+        merged::{self, Rank, SortKey},
         table::{self, TableOptions},
     },
     terminal,
@@ -133,18 +133,20 @@ pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
     }
 
     let single = matches!(targets.as_slice(), [(Target { name: Some(_), .. }, _)]);
-    show(args, &groups, single, session).await?;
+    show(args, groups, single, session).await?;
     errors.finish()
 }
 
-async fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, session: &Session) -> Result<()> {
+async fn show(
+    args: &GetArgs,
+    groups: Vec<(&'static KindInfo, Vec<Doc>)>,
+    single: bool,
+    session: &Session,
+) -> Result<()> {
     let format = args.output.clone().unwrap_or_default();
     if !format.is_table() {
-        let docs: Vec<Doc> = groups
-            .iter()
-            .flat_map(|(_, docs)| docs)
-            .map(|doc| args.visible(doc.clone()))
-            .collect();
+        let docs = groups.into_iter().flat_map(|(_, docs)| docs);
+        let docs = Vec::from_iter(docs.map(|doc| args.visible(doc)));
         match docs.as_slice() {
             [] if single && !merged::is_active() => {}
             [only] if single && !merged::is_active() => print!("{}", format.one(only)?),
@@ -234,9 +236,8 @@ fn listing(kind: &KindInfo, docs: &[Doc], table_options: &TableOptions, now: Mom
     table
 }
 
-/// Sorts numbers and quantities by value and everything else as text. Objects without the field come first.
 fn sort(docs: &mut [Doc], path: &jsonpath::Path) {
-    docs.sort_by(|a, b| compare(sort_key(a, path).as_ref(), sort_key(b, path).as_ref()));
+    docs.sort_by_cached_key(|doc| Rank::of(sort_key(doc, path).as_ref()));
 }
 
 fn sort_key(doc: &Doc, path: &jsonpath::Path) -> SortKey {
@@ -361,10 +362,12 @@ mod tests {
 
     #[test]
     fn sorting_knows_numbers_and_quantities() {
-        let order = |a: Value, b: Value| compare(Some(&a), Some(&b));
+        let order = |a: Value, b: Value| Rank::of(Some(&a)).cmp(&Rank::of(Some(&b)));
         assert_eq!(order(json!(9), json!(10)), Ordering::Less);
         assert_eq!(order(json!("64Mi"), json!("1Gi")), Ordering::Less);
         assert_eq!(order(json!("b"), json!("a")), Ordering::Greater);
-        assert_eq!(compare(None, Some(&json!(1))), Ordering::Less);
+        assert!(Rank::of(None) < Rank::of(Some(&json!(1))));
+        // As text, "1a" would be after "10" and before "2", which is before "10".
+        assert_eq!(order(json!("2"), json!("1a")), Ordering::Less);
     }
 }

@@ -5,10 +5,11 @@
 use super::{Format, format};
 use crate::{Table, terminal};
 use anyhow::Result;
+use sampan_api::quantity;
 use sampan_manifests::doc::Doc;
 use sampan_printers::jsonpath;
 use serde_json::Value;
-use std::{cell::OnceCell, cmp::Ordering};
+use std::cell::OnceCell;
 
 /// The field that an object gets for the name of its context.
 const FIELD: &str = "context";
@@ -139,21 +140,24 @@ pub fn object(format: &Format, doc: &Doc, headers: bool) -> Result<()> {
     Ok(())
 }
 
-/// Orders numbers and quantities by value and everything else as text. A missing value comes first.
-pub fn compare(a: Option<&Value>, b: Option<&Value>) -> Ordering {
-    let number = |value: &Value| match value {
-        Value::Number(number) => number.as_f64(),
-        Value::String(text) => sampan_api::quantity::millis(text)
-            .ok()
-            .map(|millis| millis as f64 / 1000.0),
-        _ => None,
-    };
-    match (a, b) {
-        (Some(a), Some(b)) => match (number(a), number(b)) {
-            (Some(a), Some(b)) => a.total_cmp(&b),
-            _ => jsonpath::show(a).cmp(&jsonpath::show(b)),
-        },
-        (a, b) => a.is_some().cmp(&b.is_some()),
+/// The place of a value in a sorted list: first the missing ones, then numbers and quantities by value, and then all others as text.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rank {
+    Missing,
+    /// Billionths.
+    Number(i128),
+    Text(String),
+}
+
+impl Rank {
+    pub fn of(value: Option<&Value>) -> Self {
+        let Some(value) = value else { return Rank::Missing };
+        let billionths = match value {
+            Value::Number(number) => number.as_f64().map(|number| (number * 1e9) as i128),
+            Value::String(text) => quantity::millis(text).ok().map(|millis| i128::from(millis) * 1_000_000),
+            _ => None,
+        };
+        billionths.map_or_else(|| Rank::Text(jsonpath::show(value)), Rank::Number)
     }
 }
 
@@ -167,11 +171,7 @@ struct Entry<T> {
 
 /// Removes all entries, and returns their content in the order of printing.
 fn take_sorted<T>(entries: &mut Vec<Entry<T>>) -> Vec<T> {
-    entries.sort_by(|a, b| {
-        let by_key = || compare(a.key.as_ref(), b.key.as_ref());
-        let order = a.is_change.cmp(&b.is_change).then_with(by_key);
-        order.then(a.context.cmp(&b.context))
-    });
+    entries.sort_by_cached_key(|entry| (entry.is_change, Rank::of(entry.key.as_ref()), entry.context));
     entries.drain(..).map(|entry| entry.content).collect()
 }
 
