@@ -23,7 +23,7 @@ pub use writes::PluginWriter;
 use super::supervisor::Policies;
 use crate::{PluginSource, node_clients::NodeClients};
 use sampan_api::{
-    ApiError, Key, Object, Plan, Selection, plugin,
+    ApiError, FieldSelector, Key, Object, Plan, Selection, plugin,
     rpc::{self, plugins_client::PluginsClient},
     views::{Event, PluginStatus, PodSpec},
 };
@@ -142,7 +142,11 @@ fn found(state: &Snapshot, name: &str) -> Result<(Key, Arc<Object>), ApiError> {
 
 /// Returns the events of a plugin, the newest last.
 fn history(state: &Snapshot, object: &Object) -> Vec<String> {
-    let selection = Selection::within("events", sampan_api::DEFAULT_NAMESPACE);
+    let by_name = format!("involvedObject.name={}", object.metadata.name);
+    let selection = Selection {
+        fields: FieldSelector::parse(&by_name).unwrap_or_default(),
+        ..Selection::within("events", sampan_api::DEFAULT_NAMESPACE)
+    };
     let text = |event: &Object, field: &str| event.field_value(field).as_str().unwrap_or_default().to_owned();
     let about = |event: &Object| {
         let involved = event.field_value(Event::INVOLVED_OBJECT.name);
