@@ -33,10 +33,6 @@ pub fn write(folder: &Path, applications: usize, seed: u64) -> Result<Counts> {
         }
     }
     write("cluster.json", list(&cluster).to_string())?;
-    let room = json!({"cpu": "16", "memory": "64Gi", "pods": "110"});
-    let ready = json!({"type": "Ready", "status": "True", "reason": "KubeletReady"});
-    let status = json!({"status": {"capacity": room, "allocatable": room, "conditions": [ready]}});
-    write("node-status.json", status.to_string())?;
 
     fs::create_dir(folder.join("manifests"))?;
     let (mut all, mut names) = (String::new(), Vec::new());
@@ -52,8 +48,7 @@ pub fn write(folder: &Path, applications: usize, seed: u64) -> Result<Counts> {
         write(&names[number], text)?;
     }
     write("many.yaml", all)?;
-    let kustomization = json!({"resources": names, "namePrefix": "k-", "images": [{"name": "web", "newTag": "2"}]});
-    write("kustomization.yaml", kustomization.to_string())?;
+    write("kustomization.yaml", kustomization(&names).to_string())?;
 
     let values = data(5 * applications, 8, random);
     let lines = values.iter().map(|(key, value)| format!("{key}={value}\n"));
@@ -62,6 +57,10 @@ pub fn write(folder: &Path, applications: usize, seed: u64) -> Result<Counts> {
     wide["metadata"]["annotations"] = data(applications, 30, random).into();
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "wide"}, "data": values});
     write("wide.yaml", sampan_manifests::yaml::to_text(&list(&[wide, map]))?)?;
+    let long_key = "k".repeat(100 * applications);
+    let items = vec!["0"; 100 * applications].join(",");
+    let head = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: long}";
+    write("long-key.yaml", format!("{head}\n? {long_key}\n: [{items}]\n"))?;
 
     for number in 0..4 * applications {
         let path =
@@ -74,6 +73,20 @@ pub fn write(folder: &Path, applications: usize, seed: u64) -> Result<Counts> {
 
 fn list(items: &[Value]) -> Value {
     json!({"apiVersion": "v1", "kind": "List", "items": items})
+}
+
+/// Returns a kustomization with two patches and a number of replicas for the application of each file.
+fn kustomization(files: &[String]) -> Value {
+    let (mut patches, mut replicas) = (Vec::new(), Vec::new());
+    for name in (0..files.len()).map(|number| format!("app-{number}")) {
+        let merge = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "b"}});
+        let edit = json!([{"op": "add", "path": "/spec/minReadySeconds", "value": 5}]);
+        patches.push(json!({"patch": merge.to_string()}));
+        patches.push(json!({"patch": edit.to_string(), "target": {"kind": "Deployment", "name": name}}));
+        replicas.push(json!({"name": name, "count": 2}));
+    }
+    json!({"resources": files, "namePrefix": "k-", "images": [{"name": "web", "newTag": "2"}], "patches": patches,
+        "replicas": replicas})
 }
 
 /// Returns letters. Short texts are more frequent than long ones.
@@ -96,8 +109,11 @@ fn data(keys: usize, max_length: usize, random: &mut Random) -> Map<String, Valu
 fn node_and_namespace(number: usize) -> [Value; 2] {
     let name = format!("node-{number}");
     let labels = json!({"kubernetes.io/hostname": name, "pool": "simulated"});
+    let room = json!({"cpu": "16", "memory": "64Gi", "pods": "110"});
+    let ready = json!({"type": "Ready", "status": "True", "reason": "KubeletReady"});
+    let status = json!({"capacity": room, "allocatable": room, "conditions": [ready]});
     [
-        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}}),
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}, "status": status}),
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": format!("team-{number}")}}),
     ]
 }

@@ -36,12 +36,11 @@ const FLAGS: [&str; 2] = ["--node-monitor-grace-period", "86400"];
 const PEER_CONTROLLERS: &str = "deployment,replicaset,garbagecollector,namespace";
 
 const FILL: &str = "sampan create -f cluster.json
-sampan patch nodes -l pool=simulated --subresource=status --type=merge --patch-file=node-status.json
 sampan config kubeconfig -o $KUBECONFIG";
 
 /// Runs the commands in `$0`. Only GNU time tells their peak memory, and only bash their processor time in milliseconds.
 const TIMED: &str = r#"TIMEFORMAT='%3R %3U %3S'
-{ time command time -f %M -o peak timeout 600 bash -eo pipefail -c "$0" >output 2>errors; } 2>&1 && cat peak"#;
+{ time command time -f %M -o peak timeout 120 bash -eo pipefail -c "$0" >output 2>errors; } 2>&1 && cat peak"#;
 
 #[derive(Debug, clap::Args)]
 pub struct SweepOptions {
@@ -120,7 +119,9 @@ fn measure_all(table: &Table<'_>, applications: usize, seed: u64) -> Result<Vec<
                 for &client in case.clients.iter().filter(|client| runner.has(**client)) {
                     let cost = runner.measure(case, client, number).await;
                     let cost = cost.map_err(|error| format!("at size {applications}: {error:#}"));
-                    let outcome = cost.as_ref().err().map_or("done", String::as_str);
+                    let outcome = cost
+                        .as_ref()
+                        .map_or_else(String::clone, |cost| cost.value().to_string());
                     eprintln!(
                         "size {applications}, {}/{} {client:?} {}: {outcome}",
                         number + 1,
@@ -192,7 +193,18 @@ impl<'a> Runner<'a> {
             self.shell(Client::Sampan, commands, 0)
                 .with_context(|| (*commands).to_owned())?;
         }
+        for client in [Client::Sampan, Client::Peer] {
+            self.meter(client).when_idle(0.0).await?;
+        }
         Ok(())
+    }
+
+    /// Returns a meter of the processes that serve a client.
+    fn meter(&self, client: Client) -> Meter {
+        Meter::of(match &self.peer {
+            Some((controllers, peer)) if client == Client::Peer => [&peer.ids()[..], &[controllers.id()]].concat(),
+            _ => with_data_plane(self.lab.process(0).id()),
+        })
     }
 
     /// Returns a command with the variables that `cases.txt` describes.
@@ -246,14 +258,13 @@ impl<'a> Runner<'a> {
     }
 
     async fn measure(&self, case: &Case<'_>, client: Client, number: usize) -> Result<Cost> {
-        let mut meter = Meter::of(match &self.peer {
-            Some((controllers, peer)) if client == Client::Peer => [&peer.ids()[..], &[controllers.id()]].concat(),
-            _ => with_data_plane(self.lab.process(0).id()),
-        });
-        let unprepared = meter.read()?;
-        self.shell(client, case.preparation, number)
-            .context("in the preparation")?;
-        meter.when_idle(unprepared).await?;
+        let mut meter = self.meter(client);
+        if !case.preparation.is_empty() {
+            let unprepared = meter.read()?;
+            self.shell(client, case.preparation, number)
+                .context("in the preparation")?;
+            meter.when_idle(unprepared).await?;
+        }
 
         let calls = self.calls(client).await?;
         let before = meter.read()?;

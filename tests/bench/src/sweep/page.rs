@@ -32,7 +32,7 @@ pub fn open(dashboard: &mut Command, case: &str) -> Result<(f64, f64)> {
 /// Reads the response to a call until the page has all that it first shows.
 fn read(address: &str, token: &str, call: &Value) -> Result<()> {
     let mut curl = Command::new("curl");
-    curl.args(["--silent", "--no-buffer", "--noproxy", "*", "--max-time", "600"])
+    curl.args(["--silent", "--no-buffer", "--noproxy", "*", "--max-time", "120"])
         .args(["--oauth2-bearer", token, "--data", &call.to_string()])
         .arg(format!("{address}api"));
     let (_curl, output) = Process::piped(&mut curl)?;
@@ -49,6 +49,7 @@ fn read(address: &str, token: &str, call: &Value) -> Result<()> {
         let is_complete = match name {
             "watch" => unsynced == 0,
             "logs" => line["lines"].is_array(),
+            "problems" | "summaries" => line["verdict"] != "loading",
             "search" => false,
             _ => true,
         };

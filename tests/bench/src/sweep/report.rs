@@ -19,7 +19,7 @@ impl Cost {
         (self.client + self.server).max(MIN_SECONDS)
     }
 
-    fn value(&self) -> Value {
+    pub fn value(&self) -> Value {
         json!({"wall_ms": self.wall * 1e3, "client_ms": self.client * 1e3, "server_ms": self.server * 1e3,
             "peak_mb": self.peak_bytes / 1e6, "requests": self.requests})
     }
