@@ -45,7 +45,7 @@ impl Keeper {
             Path::new(env!("CARGO_TARGET_TMPDIR")).join("workloads"),
         );
         let digest = Some(sampan_images::Digest::of(&fs::read(&module).unwrap()).to_string());
-        sampan_wasm::precompile(&Default::default(), &module, digest.as_deref(), &cache).unwrap();
+        sampan_wasm::precompile(&Default::default(), &module, digest.as_deref(), &cache, "").unwrap();
         let dir = tempfile::tempdir().unwrap();
         if is_root() {
             mount("tmpfs", dir.path(), "tmpfs", MountFlags::empty(), c"size=1m").unwrap();

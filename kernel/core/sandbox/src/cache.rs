@@ -4,13 +4,14 @@
 //!
 //! An entry is machine code that runs as it is, so the cache reads only files that no other user can write.
 #![allow(unsafe_code)] // This module maps compiled code, if the file is `trusted`.
+#[cfg(target_os = "linux")]
+mod skeletons;
 #[cfg(test)]
 mod tests;
 
 use crate::{
     code::CompiledCode,
     compiler::{CompileError, Compiler, Purpose},
-    error::bounded,
 };
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use std::{
@@ -25,8 +26,9 @@ use wasmtime::{Engine, InstanceAllocationStrategy};
 #[cfg(target_os = "linux")]
 use {rustix::process::geteuid, std::os::unix::fs::MetadataExt};
 
-/// Extensions of complete and of partly written files.
+/// Extensions of code that can run, of the code of skeletons, and of partly written files.
 const EXTENSION: &str = "cwasm";
+const SKELETON_EXTENSION: &str = "skeleton";
 const ASIDE_EXTENSION: &str = "tmp";
 
 /// Approximate size of the cache. Beyond it the least recently used entries are removed, of all engine versions.
@@ -105,7 +107,7 @@ impl Cache {
     }
 
     fn compile_here<C: CompiledCode>(&self, engine: &Engine, bytes: &[u8], digest: &str) -> Result<C, CompileError> {
-        let refused = |error: wasmtime::Error| CompileError::Refused(bounded(format!("{error:#}")));
+        let refused = CompileError::refused;
         if self.dir.is_none() {
             let code = C::compile(engine, bytes).map_err(refused)?;
             // SAFETY: this process has just compiled it.
@@ -132,7 +134,7 @@ impl Cache {
         if let Some(dir) = &self.dir
             && let Some(path) = path_of(engine, digest, dir)
         {
-            match store(dir, &path, code, self.most) {
+            match store(dir, &path, code, self.most, Fsync::FileAndDirectory) {
                 Ok(()) => {
                     if let Some(code) = self.cached(engine, digest) {
                         return Ok(code);
@@ -141,13 +143,18 @@ impl Cache {
                 Err(error) => tracing::warn!(path = %path.display(), %error, "cannot cache compiled code"),
             }
         }
-        let mut bytes = Vec::new();
-        code.rewind()
-            .and_then(|()| code.read_to_end(&mut bytes))
-            .map_err(|error| CompileError::failed("cannot read the compiled code", &error))?;
+        let bytes = read_code(code)?;
         // SAFETY: it was just compiled by this process, or by a child that runs the same executable.
-        unsafe { C::read(engine, &bytes) }.map_err(|error| CompileError::Refused(bounded(format!("{error:#}"))))
+        unsafe { C::read(engine, &bytes) }.map_err(CompileError::refused)
     }
+}
+
+fn read_code(code: &mut (impl Read + Seek)) -> Result<Vec<u8>, CompileError> {
+    let mut bytes = Vec::new();
+    code.rewind()
+        .and_then(|()| code.read_to_end(&mut bytes))
+        .map_err(|error| CompileError::failed("cannot read the compiled code", &error))?;
+    Ok(bytes)
 }
 
 /// Returns free memory to Linux: the allocator keeps tens of megabytes after a compilation.
@@ -186,7 +193,7 @@ fn trusted(_: &Path) -> bool {
 /// Makes the names of temporary files unique within this process.
 static ASIDE: AtomicU64 = AtomicU64::new(0);
 
-fn store(dir: &Path, path: &Path, code: &mut (impl Read + Seek), most: u64) -> io::Result<()> {
+fn store(dir: &Path, path: &Path, code: &mut (impl Read + Seek), most: u64, fsync: Fsync) -> io::Result<()> {
     sampan_atomic_file::private_dir(dir)?;
     if !trusted(dir) {
         return Err(io::Error::other(
@@ -199,7 +206,7 @@ fn store(dir: &Path, path: &Path, code: &mut (impl Read + Seek), most: u64) -> i
     let mut file = set_aside(dir, &aside, most.saturating_sub(size))?;
     code.rewind()?;
     io::copy(code, file.as_file_mut())?;
-    sampan_atomic_file::commit(file, path, Fsync::FileAndDirectory).map(drop)
+    sampan_atomic_file::commit(file, path, fsync).map(drop)
 }
 
 /// Creates a temporary file, locked against `sweep`, and shrinks the cache to `most` bytes.
@@ -243,7 +250,8 @@ fn remove_unused(dir: &Path, most: u64) {
     let whole = entries.flatten().filter_map(|entry| {
         let path = entry.path();
         let meta = entry.metadata().ok()?;
-        let is_code = meta.is_file() && path.extension().is_some_and(|extension| extension == EXTENSION);
+        let extension = path.extension()?;
+        let is_code = meta.is_file() && (extension == EXTENSION || extension == SKELETON_EXTENSION);
         // A further link pins an entry, whose removal would free nothing.
         #[cfg(target_os = "linux")]
         let is_code = is_code && meta.nlink() == 1;

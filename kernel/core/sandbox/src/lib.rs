@@ -23,6 +23,8 @@ mod linked;
 mod log;
 mod precompiled;
 pub mod scheduler;
+#[cfg(target_os = "linux")]
+mod skeleton;
 mod ticker;
 mod trap;
 #[cfg(target_os = "linux")]

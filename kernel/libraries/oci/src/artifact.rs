@@ -119,7 +119,8 @@ async fn push_blobs(
     Ok(digest)
 }
 
-/// Writes a component into a new OCI archive, and returns the digest of its manifest. `path` names it in errors.
+/// Writes a component into a new OCI archive, and returns the digest of its manifest. `path` names it in errors. The archive
+/// is not synced, since most are only sent to the nodes.
 ///
 /// # Errors
 /// If the bytes are no WebAssembly, or the file cannot be written.
@@ -136,8 +137,7 @@ pub fn write_archive(image: &Reference, component: &[u8], path: &Path, output: &
     let written = File::create_new(output).and_then(|file| {
         let mut archive = Archive::begin(&file, image, &top)?;
         blobs.iter().try_for_each(|(blob, bytes)| archive.add(blob, *bytes))?;
-        archive.finish()?;
-        file.sync_all()
+        archive.finish()
     });
     written.map_err(|error| ImageError::io("writing", output, error))?;
     Ok(top.digest)

@@ -68,13 +68,15 @@ impl CompiledImages {
         self.kinds.lock().retain(|manifest, _| !manifests.contains(manifest));
     }
 
-    /// Compiles an image unless that is done, and returns its kind: `None` for a container's.
+    /// Compiles an image unless that is done, and returns its kind: `None` for a container's. The versions of a
+    /// workload share work within `namespace`, which is empty for an image that no pod has asked for.
     ///
     /// # Errors
     /// If one of its modules cannot run.
     pub async fn compile(
         &self,
         prepared: &Prepared,
+        namespace: &str,
         progress: impl Fn(Compilation) + Send + Sync,
     ) -> Result<Option<Kind>, CannotRun> {
         let modules: Vec<Module> = match prepared {
@@ -88,10 +90,11 @@ impl CompiledImages {
 
         let cell = self.kinds.lock().entry(prepared.digest()).or_default().clone();
         let images = self.clone();
+        let namespace = namespace.to_owned();
         let begun = Instant::now();
         let progress = &progress;
         let mut kind = pin!(cell.get_or_try_init(move || async move {
-            let ended = spawn_blocking(move || images.compile_all(&modules)).await;
+            let ended = spawn_blocking(move || images.compile_all(&modules, &namespace)).await;
             let (kind, has_compiled) = ended.map_err(|error| CannotRun(error.to_string()))??;
             if has_compiled {
                 progress(Compilation::Ended(begun.elapsed()));
@@ -107,7 +110,7 @@ impl CompiledImages {
     }
 
     /// Returns the result of the checks, and whether the cache lacked a module. Blocks.
-    fn compile_all(&self, modules: &[Module]) -> Result<(Checked, bool), CannotRun> {
+    fn compile_all(&self, modules: &[Module], namespace: &str) -> Result<(Checked, bool), CannotRun> {
         let named = |id: &Option<String>, reason: String| match id {
             Some(id) => format!("component {id:?}: {reason}"),
             None => reason,
@@ -131,7 +134,7 @@ impl CompiledImages {
         }
 
         for (id, path) in modules {
-            match sampan_wasm::precompile(&self.compiler, path, digest_of(path).as_deref(), &self.cache) {
+            match sampan_wasm::precompile(&self.compiler, path, digest_of(path).as_deref(), &self.cache, namespace) {
                 Ok(was_missing) => has_compiled |= was_missing,
                 Err(error) if error.passes() => tracing::warn!(%error, "a Wasm module is compiled when its pod starts"),
                 Err(error) => return Err(CannotRun(named(id, error.to_string()))),

@@ -206,7 +206,7 @@ impl Images {
     /// Unpacks or compiles a present image in advance, so that no pod waits for it.
     pub async fn make_ready(&self, reference: &Reference) -> Result<(), NotReady> {
         self.unpack(reference).await?;
-        self.compile(&reference.to_string(), |_| {}).await
+        self.compile(&reference.to_string(), "", |_| {}).await
     }
 
     async fn unpack(&self, reference: &Reference) -> Result<(), ImageError> {
@@ -226,14 +226,19 @@ impl Images {
     ///
     /// # Errors
     /// See [`NotReady`].
-    pub async fn compile(&self, name: &str, progress: impl Fn(Compilation) + Send + Sync) -> Result<(), NotReady> {
+    pub async fn compile(
+        &self,
+        name: &str,
+        namespace: &str,
+        progress: impl Fn(Compilation) + Send + Sync,
+    ) -> Result<(), NotReady> {
         let reference: Reference = name.parse()?;
         let is_done = |image: Image| image.kind == Kind::Container || self.compiled.contains(&image.manifest);
         if self.store.resolve(&reference).is_some_and(is_done) {
             return Ok(());
         }
         let prepared = self.store.prepare(&reference).await?;
-        let compiled = self.compiled.compile(&prepared, progress).await;
+        let compiled = self.compiled.compile(&prepared, namespace, progress).await;
         compiled
             .map(drop)
             .map_err(|error| NotReady::Wasm(reference.familiar(), error))

@@ -314,11 +314,19 @@ impl HostEngine {
     }
 
     pub(crate) fn compiled<C: CompiledCode>(&self, bytes: &[u8], digest: &str) -> Result<C, WorkloadError> {
-        let compiled = self.cache.get(&self.engine, bytes, digest);
-        compiled.map_err(|error| match error {
-            CompileError::Refused(reason) => WorkloadError::Compile(reason),
-            CompileError::Failed(reason) => WorkloadError::NotCompiled(reason),
-        })
+        self.cache.get(&self.engine, bytes, digest).map_err(compile_error)
+    }
+
+    pub(crate) fn compiled_for(&self, tenant: &str, bytes: &[u8], digest: &str) -> Result<Component, WorkloadError> {
+        let compiled = self.cache.get_for_tenant(&self.engine, bytes, digest, tenant);
+        compiled.map_err(compile_error)
+    }
+}
+
+fn compile_error(error: CompileError) -> WorkloadError {
+    match error {
+        CompileError::Refused(reason) => WorkloadError::Compile(reason),
+        CompileError::Failed(reason) => WorkloadError::NotCompiled(reason),
     }
 }
 

@@ -14,13 +14,26 @@ impl HostEngine {
     /// # Errors
     /// If the workload cannot be run.
     pub fn load(self: &Arc<Self>, module: &Path, digest: Option<&str>) -> Result<Program, WorkloadError> {
+        self.load_for(None, module, digest)
+    }
+
+    /// As `load`. A tenant's components that differ only in their initial state are compiled once.
+    ///
+    /// # Errors
+    /// If the workload cannot be run.
+    pub fn load_for(
+        self: &Arc<Self>,
+        tenant: Option<&str>,
+        module: &Path,
+        digest: Option<&str>,
+    ) -> Result<Program, WorkloadError> {
         if let Some(component) = digest.and_then(|digest| self.cached(digest)) {
             return Program::new(self, &component);
         }
         if let Some(module) = digest.and_then(|digest| self.cached(digest)) {
             return Program::of_module(self, &module);
         }
-        self.load_checked(&read(module)?, digest)
+        self.load_checked(tenant, &read(module)?, digest)
     }
 
     /// Returns a program for each source.
@@ -52,10 +65,15 @@ impl HostEngine {
     /// # Errors
     /// If the workload cannot be run.
     pub fn load_bytes(self: &Arc<Self>, bytes: &[u8]) -> Result<Program, WorkloadError> {
-        self.load_checked(bytes, None)
+        self.load_checked(None, bytes, None)
     }
 
-    fn load_checked(self: &Arc<Self>, bytes: &[u8], wanted: Option<&str>) -> Result<Program, WorkloadError> {
+    fn load_checked(
+        self: &Arc<Self>,
+        tenant: Option<&str>,
+        bytes: &[u8],
+        wanted: Option<&str>,
+    ) -> Result<Program, WorkloadError> {
         let is_module = match bytes {
             [b'\0', b'a', b's', b'm', version @ ..] => version.starts_with(&[1, 0, 0, 0]),
             _ => return Err(WorkloadError::NotWasm),
@@ -70,7 +88,12 @@ impl HostEngine {
         if is_module {
             return Program::of_module(self, &self.compiled(bytes, &found)?);
         }
-        Program::new(self, &self.compiled(&as_release(bytes), &found)?)
+        let bytes = as_release(bytes);
+        let component = match tenant {
+            Some(tenant) => self.compiled_for(tenant, &bytes, &found)?,
+            None => self.compiled(&bytes, &found)?,
+        };
+        Program::new(self, &component)
     }
 }
 

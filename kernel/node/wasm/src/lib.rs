@@ -39,6 +39,8 @@ pub fn run_to_code(spec: &WorkloadSpec) -> u8 {
 
 /// Compiles a component into the cache, so that `run` starts it at once. Returns true if it had to be compiled.
 ///
+/// The components of one `tenant` share the work if they differ only in their initial state.
+///
 /// # Errors
 /// If the component cannot be read or compiled, or is not a workload.
 pub fn precompile(
@@ -46,9 +48,10 @@ pub fn precompile(
     module: &Path,
     digest: Option<&str>,
     cache: &Path,
+    tenant: &str,
 ) -> Result<bool, WorkloadError> {
     let engine = WorkloadEngine::compiled_by(compiler.clone(), Some(cache.to_owned()), Pool::NONE)?;
     let known = digest.is_some_and(|digest| engine.has(digest));
-    engine.load(module, digest)?;
+    engine.load_for(Some(tenant), module, digest)?;
     Ok(!known)
 }

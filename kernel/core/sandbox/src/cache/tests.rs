@@ -1,6 +1,9 @@
 //! Tests of caching, trust and removal.
 use super::*;
-use crate::digest_of;
+use crate::{
+    digest_of,
+    skeleton::tests::{FIRST, SECOND, Version, state},
+};
 use std::os::unix::fs::PermissionsExt;
 use wasmtime::{Module, component::Component};
 
@@ -153,4 +156,58 @@ fn an_entry_with_a_second_link_is_not_evicted() {
     fs::hard_link(&pinned, dir.path().join("pin")).unwrap();
     remove_unused(dir.path(), 0);
     assert_eq!([pinned.exists(), other.exists()], [true, false]);
+}
+
+/// Returns the state of a tenant's component, or None if it needs a compiler and may not have one.
+fn run(dir: &Path, wasm: &[u8], tenant: &str, may_compile: bool) -> Option<i64> {
+    let mut cache = cache(dir);
+    if !may_compile {
+        cache.compiler = Compiler::in_child_process("/bin/false", [""]);
+    }
+    let component = cache.get_for_tenant(&Engine::default(), wasm, &digest_of(wasm), tenant);
+    component.ok().as_ref().map(state)
+}
+
+fn expected(wasm: &[u8]) -> i64 {
+    state(&Component::new(&Engine::default(), wasm).unwrap())
+}
+
+#[test]
+fn a_new_version_needs_no_compiler_within_its_tenant() {
+    let dir = tempfile::tempdir().unwrap();
+    let (first, second) = (FIRST.wasm(), SECOND.wasm());
+    assert_eq!(run(dir.path(), &first, "a", true), Some(expected(&first)));
+    assert_eq!(run(dir.path(), &second, "b", false), None);
+    assert_eq!(run(dir.path(), &second, "a", false), Some(expected(&second)));
+
+    remove_unused(dir.path(), 0);
+    assert_eq!(files(dir.path()).len(), 0);
+}
+
+#[test]
+fn a_damaged_skeleton_is_compiled_again() {
+    let dir = tempfile::tempdir().unwrap();
+    run(dir.path(), &FIRST.wasm(), "a", true).unwrap();
+    let is_skeleton = |path: &PathBuf| path.extension().unwrap() == SKELETON_EXTENSION;
+    let path = files(dir.path()).into_iter().find(is_skeleton).unwrap();
+    let whole = fs::read(&path).unwrap();
+    let mut flipped = whole.clone();
+    flipped[4100] ^= 1;
+
+    for (global, damaged) in (0..).zip([&flipped[..], &whole[..whole.len() / 2], &[0; 4]]) {
+        fs::write(&path, damaged).unwrap();
+        let wasm = Version { global, ..SECOND }.wasm();
+        assert_eq!(run(dir.path(), &wasm, "a", false), None);
+        assert_eq!(run(dir.path(), &wasm, "a", true), Some(expected(&wasm)));
+        assert_eq!(fs::read(&path).unwrap(), whole);
+    }
+}
+
+#[test]
+fn a_component_whose_skeleton_is_invalid_is_compiled_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    let segment = "(data (i32.const 200004)";
+    let wasm = FIRST.with(segment, &format!("(func (data.drop 2)) {segment}"));
+    assert_eq!(run(dir.path(), &wasm, "a", true), Some(expected(&wasm)));
+    assert_eq!(files(dir.path()).len(), 1);
 }

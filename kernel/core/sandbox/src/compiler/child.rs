@@ -1,5 +1,5 @@
 //! The child process: limits itself, reads Wasm from the file on its stdin, and writes the code to the same file.
-use super::{Bounds, EXIT_COMPILED, EXIT_INVALID_WASM, Purpose, settings::config};
+use super::{Bounds, EXIT_COMPILED, EXIT_INVALID_WASM, Purpose, confinement::confine, settings::config};
 use crate::{code::CompiledCode, error::bounded};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getppid, nice, set_parent_process_death_signal, setrlimit};
 use std::{
@@ -10,6 +10,8 @@ use std::{
 use wasmtime::{Engine, Module, component::Component};
 
 const NICE: i32 = 10;
+
+const EMPTY_MODULE: &[u8] = b"\0asm\x01\0\0\0";
 
 /// Exit code of a failure that is not the Wasm's fault.
 const EXIT_CHILD_FAILED: u8 = 1;
@@ -100,7 +102,12 @@ fn bound(bounds: &Bounds) -> io::Result<()> {
 
 fn compile(purpose: Purpose, wasm: &[u8]) -> Result<Vec<u8>, Failure> {
     let engine = Engine::new(&config(purpose)).map_err(|error| Failure::Broken(format!("{error:#}")))?;
-    let is_module = wasm.get(4..8) == Some(&[1, 0, 0, 0]);
+    // The first compilation starts the compiler's threads, which a confined process cannot do.
+    let started = engine.precompile_module(EMPTY_MODULE);
+    started.map_err(|error| Failure::Broken(format!("{error:#}")))?;
+    confine().map_err(|error| Failure::Broken(format!("cannot restrict its system calls: {error}")))?;
+
+    let is_module = wasm.starts_with(EMPTY_MODULE);
     let code = if is_module {
         <Module as CompiledCode>::compile(&engine, wasm)
     } else {

@@ -2,10 +2,12 @@
 //!
 //! A compilation takes some hundred megabytes and all processors. In a server or an agent its memory would stay with
 //! the allocator, and heartbeats would be late. So these start a child process of the same executable, at a low
-//! priority and with limits, whose memory is freed when it ends. Wasm and code are exchanged in a memfd. Only the
-//! parent writes the cache (`cache`).
+//! priority and with limits, whose memory is freed when it ends. Wasm and code are exchanged in a memfd. The child
+//! can open no file (`confinement`), so only the parent writes the cache (`cache`).
 #[cfg(target_os = "linux")]
 pub mod child;
+#[cfg(target_os = "linux")]
+mod confinement;
 #[cfg(target_os = "linux")]
 mod parent;
 #[cfg(target_os = "linux")]
@@ -73,6 +75,10 @@ pub enum CompileError {
 }
 
 impl CompileError {
+    pub(crate) fn refused(error: impl fmt::Display) -> Self {
+        CompileError::Refused(bounded(format!("{error:#}")))
+    }
+
     pub(crate) fn failed(what: &str, why: &dyn fmt::Display) -> Self {
         CompileError::Failed(bounded(format!("{what}: {why}")))
     }

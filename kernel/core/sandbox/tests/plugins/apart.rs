@@ -19,7 +19,12 @@ fn child() {
     if let [.., purpose, parent] = &args[..]
         && parent.parse::<u32>().is_ok()
     {
-        std::process::exit(compile_for_parent(&[purpose.clone(), parent.clone()]).into());
+        let code = compile_for_parent(&[purpose.clone(), parent.clone()]);
+        assert!(
+            code != 0 || std::fs::File::open("/dev/null").is_err(),
+            "the compiler can open files"
+        );
+        std::process::exit(code.into());
     }
 }
 

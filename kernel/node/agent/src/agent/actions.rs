@@ -174,7 +174,7 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index, last: Ima
             }
             let progress = |step| node.report(&desired.uid, compilation_note(index, &image, step));
             // The container's start reports a failure.
-            let _ = node.images.compile(&image, progress).await;
+            let _ = node.images.compile(&image, &desired.namespace, progress).await;
             node.report(
                 &desired.uid,
                 Report::ImageReady {

@@ -22,7 +22,7 @@ fn command(args: &[&str]) -> WorkloadSpec {
 fn only_the_engine_of_spares_loads_code_without_a_write() {
     let (cache, spec) = (tempfile::tempdir().unwrap(), cached("command"));
     let (dir, digest) = (cache.path().to_owned(), spec.digest.as_deref());
-    precompile(&Compiler::default(), &spec.module, digest, &dir).unwrap();
+    precompile(&Compiler::default(), &spec.module, digest, &dir, "").unwrap();
     let entry = File::open(dir.read_dir().unwrap().next().unwrap().unwrap().path()).unwrap();
     entry.set_modified(UNIX_EPOCH).unwrap();
     for (engine, writes) in [
@@ -90,7 +90,7 @@ fn a_core_module_is_a_command_too() {
         args: vec!["a".to_owned(), "b".to_owned()],
         ..WorkloadSpec::default()
     };
-    assert!(precompile(&Compiler::default(), &file, None, &cache).unwrap());
+    assert!(precompile(&Compiler::default(), &file, None, &cache, "").unwrap());
     // The program's name makes three.
     let (code, out, err) = output(&spec);
     assert!(
@@ -270,8 +270,8 @@ fn it_is_compiled_ahead_and_then_not_even_read() {
     let cache = home.path().join("cache");
     let module = guests::workload("command");
     let digest = sampan_sandbox::digest_of(&std::fs::read(&module).unwrap());
-    assert!(precompile(&Compiler::default(), &module, Some(&digest), &cache).unwrap());
-    assert!(!precompile(&Compiler::default(), &module, Some(&digest), &cache).unwrap());
+    assert!(precompile(&Compiler::default(), &module, Some(&digest), &cache, "").unwrap());
+    assert!(!precompile(&Compiler::default(), &module, Some(&digest), &cache, "").unwrap());
     let spec = WorkloadSpec {
         module: home.path().join("gone.wasm"),
         digest: Some(digest),
@@ -311,7 +311,7 @@ fn figures() {
     let module = guests::workload("command");
     let digest = sampan_sandbox::digest_of(&component);
     let started = Instant::now();
-    precompile(&Compiler::default(), &module, Some(&digest), home.path()).unwrap();
+    precompile(&Compiler::default(), &module, Some(&digest), home.path(), "").unwrap();
     println!("precompile: {:?}", started.elapsed());
     let started = Instant::now();
     let engine = WorkloadEngine::new(Some(home.path().to_owned()), Pool::of(0)).unwrap();

@@ -78,7 +78,7 @@ fn what_fits_into_no_pool_is_refused_when_it_is_compiled() {
         ("(table 500001 funcref)".to_owned(), "500001 elements"),
     ] {
         std::fs::write(&file, wat::parse_str(module(&fields, "")).unwrap()).unwrap();
-        let error = sampan_wasm::precompile(&Default::default(), &file, None, &cache).unwrap_err();
+        let error = sampan_wasm::precompile(&Default::default(), &file, None, &cache, "").unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
     }
 }

@@ -37,7 +37,7 @@ pub fn cached(name: &str) -> WorkloadSpec {
     );
     let digest = sampan_sandbox::digest_of(&std::fs::read(&module).unwrap());
     let _alone = COMPILING.lock();
-    sampan_wasm::precompile(&Default::default(), &module, Some(&digest), &cache).unwrap();
+    sampan_wasm::precompile(&Default::default(), &module, Some(&digest), &cache, "").unwrap();
     WorkloadSpec {
         module,
         digest: Some(digest),

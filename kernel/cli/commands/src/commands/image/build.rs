@@ -51,7 +51,10 @@ async fn write(args: &BuildArgs, reference: &Reference, output: &Path, binary: &
     let place = temporary::directory(parent)?;
     let archive = place.path().join("image.tar");
     let digest = pack(args, reference, &archive, binary).await?;
-    sampan_atomic_file::rename(&archive, output).with_context(|| format!("cannot write {shown}"))?;
+    let file = std::fs::File::options().write(true).open(&archive);
+    file.and_then(|file| file.sync_all())
+        .and_then(|()| sampan_atomic_file::rename(&archive, output))
+        .with_context(|| format!("cannot write {shown}"))?;
     Ok(digest)
 }
 

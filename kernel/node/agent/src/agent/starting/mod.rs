@@ -148,7 +148,11 @@ async fn prepare_image(
     check_rootless(node, image)?;
 
     let prepared = node.images.prepare(image, &desired.uid).await.map_err(not_created)?;
-    let kind = node.images.compiled.compile(&prepared, |_| {}).await;
+    let kind = node
+        .images
+        .compiled
+        .compile(&prepared, &desired.namespace, |_| {})
+        .await;
     let kind = kind.map_err(|error| not_created(format!("image \"{image}\" {error}")))?;
 
     if let Some(warning) = node.images.compiled.warning(&prepared.digest()) {
