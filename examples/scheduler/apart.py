@@ -4,12 +4,16 @@ two pods of one owner on a node. The result for a node is kept until the node ch
 `componentize-py` compiles it to a component; see ../../plugins/README.md for the command.
 """
 
+import gc
 from collections import Counter
 
 from componentize_py_types import Err
-from wit_world import exports
-from wit_world.exports.lifecycle import Description
-from wit_world.imports import types as wit
+from wit.exports.sampan.lifecycle_v0_1 import Lifecycle, lifecycle
+from wit.exports.sampan.scheduler_v0_2 import Policy, policy
+from wit.imports.sampan.scheduler_v0_2 import types
+
+# The collector of reference cycles reads the clock, which a plugin lacks. All other objects are still freed.
+gc.disable()
 
 # The number of node evaluations per call after which the remaining pods are left for the next call. The kernel aborts
 # calls after 200 ms.
@@ -29,7 +33,7 @@ class Node:
     def change(self, said):
         self.said = said
         self.labels = {label.key: label.value for label in said.labels}
-        self.taints = [t for t in said.taints if t.effect != wit.Effect.PREFER_NO_SCHEDULE]
+        self.taints = [t for t in said.taints if t.effect != types.Effect.PREFER_NO_SCHEDULE]
         self.extended = {amount.name: amount.amount for amount in said.extended}
         self.version = 0
         self.count()
@@ -123,18 +127,18 @@ class Mirror:
 
     def holds(self, wanted, value):
         operator = wanted.operator
-        if operator == wit.Operator.IS_IN:
+        if operator == types.Operator.IS_IN:
             return value in wanted.values
-        if operator == wit.Operator.NOT_IN:
+        if operator == types.Operator.NOT_IN:
             return value not in wanted.values
-        if operator == wit.Operator.EXISTS:
+        if operator == types.Operator.EXISTS:
             return value is not None
-        if operator == wit.Operator.DOES_NOT_EXIST:
+        if operator == types.Operator.DOES_NOT_EXIST:
             return value is None
         one, other = self.number(value), self.number(wanted.values[0]) if wanted.values else None
         if one is None or other is None:
             return False
-        return one > other if operator == wit.Operator.GREATER else one < other
+        return one > other if operator == types.Operator.GREATER else one < other
 
     def wanted(self, of, node):
         if any(node.labels.get(label.key) != label.value for label in of.node_selector):
@@ -155,46 +159,46 @@ class Mirror:
     def against(self, of, node):
         """Returns the rules that exclude a node: the first one, or all resources that are short."""
         said = node.said
-        if said.unschedulable and not self.tolerates(of, self.symbol(CORDON), 0, wit.Effect.NO_SCHEDULE):
-            return [wit.Rule_Unschedulable()]
+        if said.unschedulable and not self.tolerates(of, self.symbol(CORDON), 0, types.Effect.NO_SCHEDULE):
+            return [types.Rule_Unschedulable()]
         taints = [(t.key, t.value, t.effect) for t in node.taints]
         if not said.ready:
-            taints.append((self.symbol(AWAY), 0, wit.Effect.NO_SCHEDULE))
+            taints.append((self.symbol(AWAY), 0, types.Effect.NO_SCHEDULE))
         for key, value, effect in taints:
             if not self.tolerates(of, key, value, effect):
-                return [wit.Rule_Taint(wit.Label(key, value))]
+                return [types.Rule_Taint(types.Label(key, value))]
         if not self.wanted(of, node):
-            return [wit.Rule_NodeAffinity()]
+            return [types.Rule_NodeAffinity()]
         for port in of.ports:
             same = [p for p in node.ports if (p.port, p.protocol) == (port.port, port.protocol)]
             if any(p.address == port.address or not p.address or not port.address for p in same):
-                return [wit.Rule_Ports()]
+                return [types.Rule_Ports()]
         asked, all_of_it = of.requests, said.allocatable
         short = lambda asked, used, all: asked > 0 and asked > max(0, all - used)
         against = [
             rule
             for is_short, rule in [
-                (len(node.pods) >= said.pods, wit.Rule_Pods()),
-                (short(asked.milli_cpu, node.cpu, all_of_it.milli_cpu), wit.Rule_Cpu()),
-                (short(asked.memory, node.memory, all_of_it.memory), wit.Rule_Memory()),
+                (len(node.pods) >= said.pods, types.Rule_Pods()),
+                (short(asked.milli_cpu, node.cpu, all_of_it.milli_cpu), types.Rule_Cpu()),
+                (short(asked.memory, node.memory, all_of_it.memory), types.Rule_Memory()),
                 (
                     short(asked.ephemeral_storage, node.storage, all_of_it.ephemeral_storage),
-                    wit.Rule_EphemeralStorage(),
+                    types.Rule_EphemeralStorage(),
                 ),
             ]
             if is_short
         ]
         for amount in of.extended:
             if short(amount.amount, node.taken[amount.name], node.extended.get(amount.name, 0)):
-                against.append(wit.Rule_Extended(amount.name))
+                against.append(types.Rule_Extended(amount.name))
         if not against and (of.namespace, of.owner) in node.owners:
-            against.append(wit.Rule_AntiAffinity())
+            against.append(types.Rule_AntiAffinity())
         return against
 
     def judge(self, pod, node):
         """Returns the rules that exclude a node for a pod; the former result if the node has not changed."""
         if pod.pinned and pod.pinned != node.said.id:
-            return [wit.Rule_NodeName()]
+            return [types.Rule_NodeName()]
         known = self.known[pod.class_]
         version, against = known.get(node.said.id, (-1, None))
         if version != node.version:
@@ -216,8 +220,8 @@ class Mirror:
         return (best.said.id if best else 0), [turned_down[key] for key in sorted(turned_down)]
 
     def refusal(self, turned_down, for_its_group=False):
-        turned_down = [wit.TurnedDown(rule, nodes) for rule, nodes in turned_down]
-        return wit.Refusal(len(self.nodes), turned_down, for_its_group)
+        turned_down = [types.TurnedDown(rule, nodes) for rule, nodes in turned_down]
+        return types.Refusal(len(self.nodes), turned_down, for_its_group)
 
 
 def rank(node):
@@ -226,43 +230,45 @@ def rank(node):
 
 
 RULES = [
-    wit.Rule_NodeName,
-    wit.Rule_Unschedulable,
-    wit.Rule_Taint,
-    wit.Rule_NodeAffinity,
-    wit.Rule_Ports,
-    wit.Rule_Pods,
-    wit.Rule_Cpu,
-    wit.Rule_Memory,
-    wit.Rule_EphemeralStorage,
-    wit.Rule_Extended,
-    wit.Rule_SpreadLabel,
-    wit.Rule_Spread,
-    wit.Rule_Affinity,
-    wit.Rule_AntiAffinity,
-    wit.Rule_ExistingAntiAffinity,
+    types.Rule_NodeName,
+    types.Rule_Unschedulable,
+    types.Rule_Taint,
+    types.Rule_NodeAffinity,
+    types.Rule_Ports,
+    types.Rule_Pods,
+    types.Rule_Cpu,
+    types.Rule_Memory,
+    types.Rule_EphemeralStorage,
+    types.Rule_Extended,
+    types.Rule_SpreadLabel,
+    types.Rule_Spread,
+    types.Rule_Affinity,
+    types.Rule_AntiAffinity,
+    types.Rule_ExistingAntiAffinity,
 ]
 
 
 def order(rule):
     """Sorts rules in the order of the contract."""
-    if isinstance(rule, wit.Rule_Taint):
+    if isinstance(rule, types.Rule_Taint):
         return (2, rule.value.key, rule.value.value)
-    return (RULES.index(type(rule)), rule.value if isinstance(rule, wit.Rule_Extended) else 0, 0)
+    return (RULES.index(type(rule)), rule.value if isinstance(rule, types.Rule_Extended) else 0, 0)
 
 
 MIRROR = Mirror()
 
 
-class Lifecycle(exports.Lifecycle):
+@lifecycle.guest
+class ApartLifecycle(Lifecycle):
     def describe(self):
-        return Description("apart", "0.1.0", "Most free memory first, one pod of an owner to a node.")
+        return lifecycle.Description("apart", "0.1.0", "Most free memory first, one pod of an owner to a node.")
 
     def configure(self, config):
         pass
 
 
-class Policy(exports.Policy):
+@policy.guest
+class Apart(Policy):
     def sync(self, base, next, changes):
         if base == 0:
             MIRROR.forget()
@@ -273,7 +279,7 @@ class Policy(exports.Policy):
         MIRROR.at = next
 
     def place(self, pods, groups):
-        answer = wit.Placement([], [], [])
+        answer = types.Placement([], [], [])
         starts = {group.first: group for group in groups if group.count}
         MIRROR.looks = 0
         while len(answer.nodes) < len(pods) and (not answer.nodes or MIRROR.looks < ENOUGH):
@@ -290,7 +296,7 @@ class Policy(exports.Policy):
                     if refusal not in answer.refusals:
                         answer.refusals.append(refusal)
                     number = answer.refusals.index(refusal)
-                    answer.unplaced.append(wit.Unplaced(len(answer.nodes), number, 0, []))
+                    answer.unplaced.append(types.Unplaced(len(answer.nodes), number, 0, []))
                 answer.nodes.append(node)
         return answer
 
@@ -300,12 +306,12 @@ class Policy(exports.Policy):
         for known in MIRROR.nodes.values() if pod.class_ in MIRROR.classes else []:
             against = MIRROR.judge(pod, known)
             if against:
-                will_not.append(wit.Verdict(known.said.id, against, [], 0))
+                will_not.append(types.Verdict(known.said.id, against, [], 0))
             else:
-                will_do.append((rank(known), wit.Verdict(known.said.id, [], [], known.free_memory())))
+                will_do.append((rank(known), types.Verdict(known.said.id, [], [], known.free_memory())))
         verdicts = [verdict for _, verdict in sorted(will_do, key=lambda one: one[0])]
         verdicts += sorted(will_not, key=lambda verdict: verdict.node)
-        return wit.Explanation(node, MIRROR.refusal(turned_down), verdicts[:most])
+        return types.Explanation(node, MIRROR.refusal(turned_down), verdicts[:most])
 
 
 def place_one(pod):

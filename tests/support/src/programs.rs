@@ -19,7 +19,7 @@ const VERSIONS: [(&str, &str, RangeInclusive<Version>); 8] = [
     ("busybox", "--help", (1, 35)..=LATEST),
     ("clang", "--version", (14, 0)..=LATEST),
     // Each minor version generates other bindings.
-    ("componentize-py", "--version", (0, 25)..=(0, 25)),
+    ("componentize-py", "--version", (0, 26)..=(0, 26)),
     ("helm", "version --short", (4, 0)..=LATEST),
     ("kube-apiserver", "--version", (1, 34)..=LATEST),
     // Tests compare with its output, which changes with each minor version.

@@ -180,7 +180,7 @@ fn a_component_in_rust_follows_its_edits_and_leaves_nothing() {
 }
 
 #[test]
-#[ignore = "a node takes long to compile each version"]
+#[ignore = "builds each version with componentize-py and jco"]
 fn components_in_python_and_javascript_follow_their_edits() {
     assert!(find("componentize-py").is_some());
     for (language, commands, source) in [

@@ -117,11 +117,14 @@ fn a_policy_in_python_without_the_sdk_answers_like_the_native_one() {
     fs::copy(root().join("examples/scheduler/apart.py"), expected.path("apart.py")).unwrap();
     let component = expected.path("apart-py.wasm");
     let mut python = Command::new(tool);
-    python
-        .arg("-q")
-        .arg("-d")
-        .arg(&wit)
-        .args(["-w", "scheduler", "componentize", "--stub-wasi", "apart", "-p"]);
+    python.args(["-q", "--no-default-registries", "-d"]).arg(&wit).args([
+        "-w",
+        "scheduler",
+        "componentize",
+        "--stub-wasi",
+        "apart",
+        "-p",
+    ]);
     ok(python.arg(expected.dir.path()).arg("-o").arg(&component));
     expected.hold_against("Python", &component);
 }

@@ -115,8 +115,9 @@ fn a_c_program_runs_as_a_module_and_as_a_component() {
 
 const PYTHON: &str = "
 import sys
-from wit_world import exports
+from wit.exports.wasi import cli_v0_2 as exports
 
+@exports.run.guest
 class Run(exports.Run):
     def run(self):
         print('Python', sys.version_info.major, 'sums to', sum(range(101)))
@@ -148,7 +149,16 @@ fn a_python_program_runs_as_a_job() {
         dir.path().display().to_string(),
         path("job.wasm"),
     );
-    let first = ["-q", "-d", &wit, "-w", "job", "componentize", "app"];
+    let first = [
+        "-q",
+        "--no-default-registries",
+        "-d",
+        &wit,
+        "-w",
+        "job",
+        "componentize",
+        "app",
+    ];
     run(&tool, &[&first[..], &["-p", &source, "-o", &output]].concat());
 
     let mut cluster = Cluster::start(dir, &[]);

@@ -9,6 +9,9 @@ use sampan_api::plugin::{self, access::AccessRequest};
 use std::{any::Any, time::Duration};
 use wasmtime::{Engine, component::Component};
 
+/// Every component of componentize-py imports this interface. It has only types, so nothing is linked for it.
+const PYTHON_TYPES: &str = "componentize-py:init/types";
+
 /// A component's description of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Description {
@@ -81,7 +84,8 @@ impl Contract {
         };
         let contract = known.iter().find(is_exported);
         let contract = contract.ok_or_else(|| Self::not_found(known, exports))?;
-        match imports.iter().find(|import| !(contract.allows_import)(import)) {
+        let is_allowed = |import: &str| import == PYTHON_TYPES || (contract.allows_import)(import);
+        match imports.iter().find(|import| !is_allowed(import)) {
             Some(import) => Err(LoadError::Import {
                 import: import.clone(),
                 world: contract.world.to_string(),

@@ -2,11 +2,15 @@
 
 import json
 
-from wit_world import exports
+from wit.exports.sampan import conversion_v0_1 as exports
+
+import log
 
 SUMMARY = "Converts spec.size of v1 to spec.replicas of v2."
 
 
+@exports.policy.guest
+@log.exceptions
 class Policy(exports.Policy):
     def convert(self, object: str, api_version: str) -> str:
         """A conversion there and back must lose nothing."""

@@ -3,13 +3,15 @@
 import json
 from ipaddress import IPv4Address, IPv4Network
 
-from wit_world import exports
-from wit_world.imports import types as wit
+from wit.exports.sampan import network_v0_1 as exports
+from wit.imports.sampan.network_v0_1 import types
+
+import log
 
 SUMMARY = "Direct IPv4 routes between all nodes."
 
 
-def route_to(node: wit.Object) -> wit.Route | None:
+def route_to(node: types.Object) -> types.Route | None:
     """Returns the route to the pods of a node, once that has a range and an address."""
     fields = json.loads(node.json)
     addresses = fields.get("status", {}).get("addresses", [])
@@ -18,29 +20,31 @@ def route_to(node: wit.Object) -> wit.Route | None:
         pods, underlay = IPv4Network(fields.get("spec", {}).get("podCIDR", "")), IPv4Address(internal[0])
     except (IndexError, ValueError):
         return None
-    pod_range = wit.Range(wit.Address_V4(int(pods.network_address)), pods.prefixlen)
-    return wit.Route(pod_range, peer=node.key.name, via=node.key.name, underlay=wit.Address_V4(int(underlay)))
+    pod_range = types.Range(types.Address_V4(int(pods.network_address)), pods.prefixlen)
+    return types.Route(pod_range, peer=node.key.name, via=node.key.name, underlay=types.Address_V4(int(underlay)))
 
 
+@exports.policy.guest
+@log.exceptions
 class Policy(exports.Policy):
     def watches(self) -> list[str]:
         return ["nodes"]
 
-    def tables(self) -> list[wit.Table]:
-        return [wit.Table.ROUTES]
+    def tables(self) -> list[types.Table]:
+        return [types.Table.ROUTES]
 
-    def start(self, me: wit.Identity) -> None:
+    def start(self, me: types.Identity) -> None:
         self.node = me.node
-        self.ranges: dict[str, wit.Range] = {}
+        self.ranges: dict[str, types.Range] = {}
 
-    def plan(self, deltas: list[wit.Delta]) -> list[wit.Op]:
+    def plan(self, deltas: list[types.Delta]) -> list[types.Op]:
         """Only an entry that was set may be removed."""
-        ops: list[wit.Op] = []
+        ops: list[types.Op] = []
         for delta in deltas:
-            name = delta.value.key.name if isinstance(delta, wit.Delta_Changed) else delta.value.name
+            name = delta.value.key.name if isinstance(delta, types.Delta_Changed) else delta.value.name
             if name in self.ranges:
-                ops.append(wit.Op_Remove(wit.EntryKey_Route(self.ranges.pop(name))))
-            if isinstance(delta, wit.Delta_Changed) and name != self.node and (route := route_to(delta.value)):
+                ops.append(types.Op_Remove(types.EntryKey_Route(self.ranges.pop(name))))
+            if isinstance(delta, types.Delta_Changed) and name != self.node and (route := route_to(delta.value)):
                 self.ranges[name] = route.range
-                ops.append(wit.Op_Set(wit.Entry_Route(route)))
+                ops.append(types.Op_Set(types.Entry_Route(route)))
         return ops

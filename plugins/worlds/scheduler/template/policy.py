@@ -3,23 +3,25 @@
 from collections import Counter
 
 from componentize_py_types import Err
-from wit_world import exports
-from wit_world.imports import types as wit
+from wit.exports.sampan import scheduler_v0_2 as exports
+from wit.imports.sampan.scheduler_v0_2 import types
+
+import log
 
 SUMMARY = "The node with the most free memory."
 
 # A call ends after this many evaluations of nodes, well within its 200 ms. The server calls again for the other pods.
 EVALUATIONS = 1000
 
-SHORT_OF: dict[str, wit.Rule] = {
-    "pods": wit.Rule_Pods(),
-    "cpu": wit.Rule_Cpu(),
-    "memory": wit.Rule_Memory(),
-    "storage": wit.Rule_EphemeralStorage(),
+SHORT_OF: dict[str, types.Rule] = {
+    "pods": types.Rule_Pods(),
+    "cpu": types.Rule_Cpu(),
+    "memory": types.Rule_Memory(),
+    "storage": types.Rule_EphemeralStorage(),
 }
 
 
-def requests_of(pod: wit.PodClass) -> dict[str | int, int]:
+def requests_of(pod: types.PodClass) -> dict[str | int, int]:
     """Returns amounts by resource. The key of an extended resource is its symbol."""
     amounts: dict[str | int, int] = {"pods": 1, "cpu": pod.requests.milli_cpu, "memory": pod.requests.memory}
     return amounts | {"storage": pod.requests.ephemeral_storage} | {one.name: one.amount for one in pod.extended}
@@ -28,7 +30,7 @@ def requests_of(pod: wit.PodClass) -> dict[str | int, int]:
 class Node:
     """A node with its pods."""
 
-    def __init__(self, spec: wit.Node, pods: dict[int, wit.PodClass]) -> None:
+    def __init__(self, spec: types.Node, pods: dict[int, types.PodClass]) -> None:
         self.spec, self.pods = spec, pods
         self.labels = {label.key: label.value for label in spec.labels}
         has = spec.allocatable
@@ -39,22 +41,24 @@ class Node:
             self.free.subtract(requests_of(pod))
 
 
-def score(pod: wit.PodClass, node: Node) -> int:
+def score(pod: types.PodClass, node: Node) -> int:
     """The feasible node with the highest score wins; among equals, the one with the lowest number."""
     return node.free["memory"]
 
 
+@exports.policy.guest
+@log.exceptions
 class Policy(exports.Policy):
     """Applies Kubernetes' rules between a pod and a node. It ignores rules between pods, and preempts no pod."""
 
     def __init__(self) -> None:
         self.revision = 0
         self.texts: dict[int, str] = {}
-        self.classes: dict[int, wit.PodClass] = {}
+        self.classes: dict[int, types.PodClass] = {}
         self.nodes: dict[int, Node] = {}
         self.node_of: dict[int, int] = {}
 
-    def sync(self, base: int, next: int, changes: wit.Changes) -> None:
+    def sync(self, base: int, next: int, changes: types.Changes) -> None:
         if base == 0:
             self.texts, self.classes, self.nodes, self.node_of = {}, {}, {}, {}
         elif base != self.revision:
@@ -79,41 +83,41 @@ class Policy(exports.Policy):
             self.classes.pop(number, None)
         self.revision = next
 
-    def place(self, pods: list[wit.Pod], groups: list[wit.PodGroup]) -> wit.Placement:
-        answer = wit.Placement(nodes=[], unplaced=[], refusals=[])
+    def place(self, pods: list[types.Pod], groups: list[types.PodGroup]) -> types.Placement:
+        answer = types.Placement(nodes=[], unplaced=[], refusals=[])
         starts = {group.first: group for group in groups if group.count}
         while (first := len(answer.nodes)) < len(pods) and first * len(self.nodes) < EVALUATIONS:
-            group = starts.get(first, wit.PodGroup(first, count=1, least=0))
+            group = starts.get(first, types.PodGroup(first, count=1, least=0))
             members = pods[first : first + group.count]
             results = [self._place_one(pod) for pod in members]
             is_enough = sum(result.node != 0 for result in results) >= group.least
             for pod, result in zip(members, results, strict=True):
                 if result.node and not is_enough:
                     self._release(pod.id)
-                    result.node, result.refusal = 0, wit.Refusal(len(self.nodes), [], for_its_group=True)
+                    result.node, result.refusal = 0, types.Refusal(len(self.nodes), [], for_its_group=True)
                 if not result.node:
                     if result.refusal not in answer.refusals:
                         answer.refusals.append(result.refusal)
                     refusal = answer.refusals.index(result.refusal)
-                    answer.unplaced.append(wit.Unplaced(len(answer.nodes), refusal, nominated=0, victims=[]))
+                    answer.unplaced.append(types.Unplaced(len(answer.nodes), refusal, nominated=0, victims=[]))
                 answer.nodes.append(result.node)
         return answer
 
-    def explain(self, pod: wit.Pod, most: int) -> wit.Explanation:
+    def explain(self, pod: types.Pod, most: int) -> types.Explanation:
         of = self.classes[pod.class_]
-        verdicts: list[wit.Verdict] = []
-        excluded: dict[str, wit.TurnedDown] = {}
+        verdicts: list[types.Verdict] = []
+        excluded: dict[str, types.TurnedDown] = {}
         for number, node in self.nodes.items():
-            rule = wit.Rule_NodeName() if pod.pinned not in (0, number) else self._against(of, node)
-            verdicts.append(wit.Verdict(number, [rule] if rule else [], [], 0 if rule else score(of, node)))
+            rule = types.Rule_NodeName() if pod.pinned not in (0, number) else self._against(of, node)
+            verdicts.append(types.Verdict(number, [rule] if rule else [], [], 0 if rule else score(of, node)))
             if rule:
-                excluded.setdefault(repr(rule), wit.TurnedDown(rule, 0)).nodes += 1
+                excluded.setdefault(repr(rule), types.TurnedDown(rule, 0)).nodes += 1
         verdicts.sort(key=lambda verdict: (bool(verdict.against), -verdict.total, verdict.node))
         best = verdicts[0].node if verdicts and not verdicts[0].against else 0
-        refusal = wit.Refusal(len(self.nodes), [excluded[rule] for rule in sorted(excluded)], for_its_group=False)
-        return wit.Explanation(best, refusal, verdicts[:most])
+        refusal = types.Refusal(len(self.nodes), [excluded[rule] for rule in sorted(excluded)], for_its_group=False)
+        return types.Explanation(best, refusal, verdicts[:most])
 
-    def _place_one(self, pod: wit.Pod) -> wit.Explanation:
+    def _place_one(self, pod: types.Pod) -> types.Explanation:
         self._release(pod.id)
         result = self.explain(pod, 0)
         if result.node:
@@ -130,32 +134,32 @@ class Policy(exports.Policy):
         if node := self.nodes.get(self.node_of.pop(pod, 0)):
             node.free.update(requests_of(node.pods.pop(pod)))
 
-    def _against(self, pod: wit.PodClass, node: Node) -> wit.Rule | None:
+    def _against(self, pod: types.PodClass, node: Node) -> types.Rule | None:
         """Returns the first rule that excludes a node. Users see it as the reason."""
         if node.spec.unschedulable and not self._tolerates(pod, "node.kubernetes.io/unschedulable"):
-            return wit.Rule_Unschedulable()
+            return types.Rule_Unschedulable()
         if not node.spec.ready and not self._tolerates(pod, "node.kubernetes.io/not-ready"):
-            return wit.Rule_Unschedulable()
+            return types.Rule_Unschedulable()
         for taint in node.spec.taints:
-            is_hard = taint.effect != wit.Effect.PREFER_NO_SCHEDULE
+            is_hard = taint.effect != types.Effect.PREFER_NO_SCHEDULE
             if is_hard and not self._tolerates(pod, self.texts[taint.key], taint.value, taint.effect):
-                return wit.Rule_Taint(wit.Label(taint.key, taint.value))
+                return types.Rule_Taint(types.Label(taint.key, taint.value))
         if any(node.labels.get(label.key) != label.value for label in pod.node_selector):
-            return wit.Rule_NodeAffinity()
+            return types.Rule_NodeAffinity()
         if pod.required_nodes is not None and not any(self._matches(term, node) for term in pod.required_nodes):
-            return wit.Rule_NodeAffinity()
+            return types.Rule_NodeAffinity()
         for port in pod.ports:
             for used in (used for other in node.pods.values() for used in other.ports):
                 overlaps = used.address == port.address or 0 in (used.address, port.address)
                 if overlaps and (used.port, used.protocol) == (port.port, port.protocol):
-                    return wit.Rule_Ports()
+                    return types.Rule_Ports()
         for resource, amount in requests_of(pod).items():
             if amount > max(0, node.free[resource]):
-                return wit.Rule_Extended(resource) if isinstance(resource, int) else SHORT_OF[resource]
+                return types.Rule_Extended(resource) if isinstance(resource, int) else SHORT_OF[resource]
         return None
 
     def _tolerates(
-        self, pod: wit.PodClass, key: str, value: int = 0, effect: wit.Effect = wit.Effect.NO_SCHEDULE
+        self, pod: types.PodClass, key: str, value: int = 0, effect: types.Effect = types.Effect.NO_SCHEDULE
     ) -> bool:
         return any(
             (one.key is None or self.texts.get(one.key) == key)
@@ -164,18 +168,18 @@ class Policy(exports.Policy):
             for one in pod.tolerations
         )
 
-    def _matches(self, term: wit.NodeTerm, node: Node) -> bool:
+    def _matches(self, term: types.NodeTerm, node: Node) -> bool:
         results = [self._holds(one, node.labels.get(one.key)) for one in term.expressions]
         results += [self._holds(one, node.spec.name) for one in term.fields]
         return bool(results) and all(results)
 
-    def _holds(self, wanted: wit.Requirement, value: int | None) -> bool:
-        if wanted.operator in (wit.Operator.IS_IN, wit.Operator.NOT_IN):
-            return (value in wanted.values) == (wanted.operator == wit.Operator.IS_IN)
-        if wanted.operator in (wit.Operator.EXISTS, wit.Operator.DOES_NOT_EXIST):
-            return (value is not None) == (wanted.operator == wit.Operator.EXISTS)
+    def _holds(self, wanted: types.Requirement, value: int | None) -> bool:
+        if wanted.operator in (types.Operator.IS_IN, types.Operator.NOT_IN):
+            return (value in wanted.values) == (wanted.operator == types.Operator.IS_IN)
+        if wanted.operator in (types.Operator.EXISTS, types.Operator.DOES_NOT_EXIST):
+            return (value is not None) == (wanted.operator == types.Operator.EXISTS)
         try:
             difference = int(self.texts[value or 0]) - int(self.texts[wanted.values[0]])
         except (LookupError, ValueError):
             return False
-        return difference > 0 if wanted.operator == wit.Operator.GREATER else difference < 0
+        return difference > 0 if wanted.operator == types.Operator.GREATER else difference < 0

@@ -81,7 +81,7 @@ fn of_language(language: Language) -> (Vec<(&'static str, &'static str)>, [&'sta
             ],
             [
                 "app.py",
-                "    pip install componentize-py==0.25.1\n    make test",
+                "    pip install componentize-py==0.26.0\n    make test",
                 "make",
                 "",
             ],

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from componentize_py_types import Err
-from wit_world.imports import logging
+from wit.imports.sampan.controller_v0_2 import logging
 
 T = TypeVar("T")
 

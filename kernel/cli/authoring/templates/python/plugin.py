@@ -1,16 +1,20 @@
 """The exports of the plugin `policy-name`."""
 
-import functools
+import gc
 import json
 
 from componentize_py_types import Err
-from wit_world import exports
-from wit_world.exports.lifecycle import Description
+from wit.exports.sampan import lifecycle_v0_1 as exports
+from wit.exports.sampan.lifecycle_v0_1.lifecycle import Description
 
 import log
 import policy
 
+# The collector of reference cycles reads the clock, which a plugin lacks. All other objects are still freed.
+gc.disable()
 
+
+@exports.lifecycle.guest
 @log.exceptions
 class Lifecycle(exports.Lifecycle):
     def describe(self) -> Description:
@@ -20,7 +24,3 @@ class Lifecycle(exports.Lifecycle):
         """Receives the `config` of the Plugin object, before any other call."""
         for key in json.loads(config):
             raise Err(f'unknown key "{key}": the plugin has no configuration')
-
-
-# componentize-py creates an object for each exported function. With the cache they share one, and so its state.
-Policy = functools.cache(log.exceptions(policy.Policy))

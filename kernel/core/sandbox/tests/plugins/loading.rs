@@ -105,6 +105,17 @@ fn an_import_that_was_not_granted_is_named() {
 }
 
 #[test]
+fn the_types_of_componentize_py_may_be_imported() {
+    let python = wat::parse_str(
+        r#"(component
+            (import "componentize-py:init/types" (instance))
+            (instance $i)
+            (export "sampan:scheduler/policy@0.2.0" (instance $i)))"#,
+    );
+    assert_eq!(ENGINE.inspect(&python.unwrap()).world, Some(World::Scheduler));
+}
+
+#[test]
 fn a_refused_configuration_has_the_plugins_message() {
     let load = |config: Value| {
         ENGINE

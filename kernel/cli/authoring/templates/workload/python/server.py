@@ -1,8 +1,8 @@
 """Serves `app.respond` through wasi:http. Import modules at the top of a file: the build includes only those."""
 
 from componentize_py_types import Ok
-from wit_world import exports
-from wit_world.imports.types import Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam
+from wit.exports.wasi import http_v0_2 as exports
+from wit.imports.wasi.http_v0_2.types import Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam
 
 from app import respond
 
@@ -10,6 +10,7 @@ from app import respond
 CHUNK = 4096
 
 
+@exports.incoming_handler.guest
 class IncomingHandler(exports.IncomingHandler):
     def handle(self, request: IncomingRequest, response_out: ResponseOutparam) -> None:
         path = (request.path_with_query() or "/").partition("?")[0]

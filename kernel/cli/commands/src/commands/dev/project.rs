@@ -82,7 +82,7 @@ impl Project {
             Language::Python => &[
                 (
                     "componentize-py",
-                    "install it with `pipx install componentize-py==0.25.1`, or with pip in a venv",
+                    "install it with `pipx install componentize-py==0.26.0`, or with pip in a venv",
                 ),
                 ("make", INSTALL_MAKE),
             ],
