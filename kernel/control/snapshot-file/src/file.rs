@@ -43,7 +43,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Writes the bytes of a checkpoint in one of the forms.
 pub enum Encoder<W: Write> {
     Plain(W),
-    Encrypted(zstd::Encoder<'static, age::stream::StreamWriter<W>>),
+    Encrypted(Box<zstd::Encoder<'static, age::stream::StreamWriter<W>>>),
 }
 
 impl<W: Write> Encoder<W> {
@@ -54,7 +54,8 @@ impl<W: Write> Encoder<W> {
             let length = u32::try_from(keys.len()).map_err(io::Error::other)?;
             out.write_all(&[KEYS, &length.to_le_bytes(), keys].concat())?;
         }
-        zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map(Encoder::Encrypted)
+        let out = zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+        Ok(Encoder::Encrypted(Box::new(out)))
     }
 
     pub fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
