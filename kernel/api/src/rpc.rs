@@ -14,11 +14,14 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/sampan.
 pub const STDIN_WINDOW: usize = 2 << 20;
 
 /// Largest HTTP/2 frame that servers, nodes and the CLI accept, in bytes. With the default of 16 KiB, a list, stdin or an image
-/// needs many more system calls; tonic copies the first frame of a message twice.
-pub const MAX_FRAME_SIZE: u32 = 60_000;
+/// needs many more system calls.
+pub const MAX_FRAME_SIZE: u32 = 256 << 10;
 
-/// The HTTP/2 window of the requests on a connection to a server or a node, in bytes. It holds the whole [`STDIN_WINDOW`].
-pub const REQUEST_WINDOW: u32 = 4 << 20;
+/// The HTTP/2 window of a call, in bytes: the most that waits for its reader. It holds the whole [`STDIN_WINDOW`].
+pub const STREAM_WINDOW: u32 = 4 << 20;
+
+/// The HTTP/2 window of a connection, in bytes. A call whose reader has stopped keeps its part, which must not stall the others.
+pub const CONNECTION_WINDOW: u32 = 256 * STREAM_WINDOW;
 
 impl Member {
     /// Returns whether the leader has not heard from it for three seconds, after which a server refuses its clients.
@@ -37,6 +40,15 @@ impl Member {
 impl From<exec_request::Input> for ExecRequest {
     fn from(input: exec_request::Input) -> Self {
         ExecRequest { input: Some(input) }
+    }
+}
+
+impl From<bytes::Bytes> for PortForwardRequest {
+    fn from(data: bytes::Bytes) -> Self {
+        PortForwardRequest {
+            data,
+            ..PortForwardRequest::default()
+        }
     }
 }
 
@@ -64,6 +76,13 @@ impl From<&Key> for crate::Key {
 
 fn owned(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| (*text).to_owned()).collect()
+}
+
+impl StatusResponse {
+    /// Returns whether all servers know a built-in resource. Until then it has no objects.
+    pub fn admits(&self, resource: &str) -> bool {
+        crate::kinds::of_resource(resource).is_some_and(|kind| self.level >= kind.level)
+    }
 }
 
 impl From<&KindInfo> for Kind {

@@ -57,7 +57,7 @@ enum Bench {
     Storage,
     /// Time of a volume's backups and restore, compared with plain restic, and the pause of its pod (needs root)
     Backups,
-    /// Latency and stdin throughput of `sampan exec`, compared with `runc exec` (needs root)
+    /// Latency of `sampan exec` beside `runc exec`, and throughput of `exec`, `cp`, `port-forward` and `logs` (needs root)
     Exec,
     /// Memory and CPU of an idle cluster, and the size of the binary
     Footprint,

@@ -29,7 +29,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("oci",         "tls"),
     ("images",      "oci"),
     ("api",         ""),
-    ("tunnel",      "tls api"),
+    ("relay",       "api"),
+    ("tunnel",      "tls api relay"),
     // core
     ("state",       "api"),
     ("engine-config", ""),
@@ -51,9 +52,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("replay",      "api state sandbox scheduling snapshot-file"),
     ("acme",        "tls api state replica plugin-host kinds"),
     ("objects",     "tls api state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission"),
-    ("server",      "tls api tunnel state sandbox replica plugin-host scheduling kinds auth webhooks custom \
+    ("server",      "tls api relay tunnel state sandbox replica plugin-host scheduling kinds auth webhooks custom \
                      worlds admission patch snapshot-file replay acme objects"),
-    ("rest",        "tls yaml api printers kinds"),
+    ("rest",        "tls yaml api relay printers kinds"),
     // node
     ("shim",        ""),
     ("devices",     "tls shim"),
@@ -70,7 +71,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("shim-client", "images api shim keeper"),
     ("kubelet-api", "tls api shim client storage"),
     ("pod-lifecycle", "images api shim devices client wasm storage kubelet-api"),
-    ("agent",       "tls images api tunnel sandbox shim devices client wasm keeper node-plugins network storage \
+    ("agent",       "tls images api relay tunnel sandbox shim devices client wasm keeper node-plugins network storage \
                      shim-client kubelet-api pod-lifecycle"),
     // cli
     ("nested-build", ""),
@@ -80,13 +81,13 @@ const IMPORTS: &[(&str, &str)] = &[
     ("hosts",       "netlink"),
     ("manifests",   "yaml api printers patch system"),
     ("output",      "api printers kinds system manifests"),
-    ("session",     "tls yaml api printers system manifests output"),
+    ("session",     "tls yaml api relay printers system manifests output"),
     ("health",      "api printers kinds addons builtin manifests output session"),
     ("dashboard",   "api printers kinds patch manifests session health"),
     ("daemon",      "tls images api state sandbox replica printers kinds auth server rest devices netlink \
                      client node-plugins data-plane network agent builtin system hosts manifests output session"),
     ("authoring",   "api sandbox printers patch worlds replay addons builtin manifests output"),
-    ("commands",    "tls oci images api printers kinds patch snapshot-file replay addons builtin system manifests \
+    ("commands",    "tls oci images api relay printers kinds patch snapshot-file replay addons builtin system manifests \
                      output session health dashboard authoring"),
     ("client-binary", "api commands"),
     ("sampan",      "tls yaml api shim wasm keeper data-plane builtin hosts output session daemon commands"),

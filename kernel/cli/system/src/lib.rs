@@ -7,6 +7,16 @@ mod native;
 
 pub use native::{files, process, terminal};
 
+/// Lets a stream hold a large chunk if it is a pipe of Linux, so that its reader and its writer wait less often.
+#[cfg(target_os = "linux")]
+pub fn enlarge_pipe(stream: &impl std::os::fd::AsFd) {
+    // This fails for other streams, and beyond the user's limit of pipe memory.
+    let _ = rustix::pipe::fcntl_setpipe_size(stream, 256 << 10);
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn enlarge_pipe<T>(_: &T) {}
+
 /// A request to end, with its number on Linux and macOS.
 #[derive(Clone, Copy, Debug)]
 pub enum Signal {

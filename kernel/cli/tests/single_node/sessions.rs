@@ -5,14 +5,17 @@ mod new_containers;
 use client::Client;
 use harness::{
     cluster::{Cluster, SLEEP, is_root},
-    test_server::Done,
+    test_server::{Done, TIMEOUT},
     tools::{busybox, have},
 };
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
     fs,
+    io::{Read, Write},
+    net::TcpStream,
     os::unix::fs::{PermissionsExt, symlink},
+    time::Duration,
 };
 
 /// Flags of a container with the test's image.
@@ -34,7 +37,7 @@ fn auditing(cluster: &Cluster, log: &str) {
     assert_eq!(script(cluster, "exec web -c main", "echo marker&").code, 0);
     let uri = "/api/v1/namespaces/default/pods/web/exec?container=main&command=sh&command=-c&command=echo+marker%26";
     let text = test_support::until!(let text = fs::read_to_string(log).unwrap(); text.matches(uri).count() == 2,
-        within std::time::Duration::from_secs(60), every 20 ms, "the command is missing: {text}");
+        within Duration::from_secs(60), every 20 ms, "the command is missing: {text}");
     let lines = text.lines().filter(|line| line.contains(uri));
     let events = Vec::from_iter(lines.map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()));
     let stages = Vec::from_iter(events.iter().map(|event| json!([event["stage"], event["requestURI"]])));
@@ -76,6 +79,7 @@ fn users_work_in_containers() {
     terminals(&cluster);
     attaching(&cluster);
     copying(&cluster);
+    stalled_connections(&cluster);
     new_containers::run(&cluster);
     new_containers::ephemeral(&mut cluster);
     new_containers::copies_and_nodes(&cluster);
@@ -112,6 +116,37 @@ fn signals(cluster: &Cluster) {
     client.signal(Signal::TERM);
     assert_eq!(client.exit_code(), 5);
     cluster.until("exec web -- ps", |list| !list.contains("sleep 70"));
+}
+
+/// Forwarded connections that nobody reads, in both directions, leave room for others on the connections to server and node.
+fn stalled_connections(cluster: &Cluster) {
+    let servers = "busybox nc -ll -p 7001 -e cat & until echo up | busybox nc 127.0.0.1 7001; do sleep 0.1; done; wait";
+    let mut servers = Client::with_endless_input(cluster, &["exec", "-q", "web", "--", "sh", "-c", servers]);
+    servers.expect("up");
+    let reserved = test_support::ports::reserve().unwrap();
+    let port = reserved.port();
+    let mut forward = Client::on_terminal(cluster, &format!("port-forward --address 127.0.0.1 web {port}:7001"));
+    forward.expect("Forwarding from");
+
+    let connect = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.write_all(b"x").unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    };
+    let _stalled = [(); 2].map(|()| {
+        let mut stream = connect();
+        stream.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
+        let chunk = vec![0; 1 << 20];
+        assert!(
+            (0..256).any(|_| stream.write_all(&chunk).is_err()),
+            "the way holds 256 MiB"
+        );
+        stream
+    });
+    connect();
+    assert_eq!(cluster.feed("exec -qi web -- cat", "text").out, "text");
 }
 
 fn terminals(cluster: &Cluster) {

@@ -7,7 +7,7 @@ use sampan_api::{
     rest::RestRequest,
     rpc::{
         self, cluster_client::ClusterClient, extensions_client::ExtensionsClient, objects_client::ObjectsClient,
-        runtime_client::RuntimeClient, write_request,
+        write_request,
     },
     views::SubjectAccessReviewStatus,
 };
@@ -132,10 +132,6 @@ impl Backend {
         (self.services.0)(request)
     }
 
-    pub fn runtime(&self) -> RuntimeClient<Backend> {
-        RuntimeClient::new(self.clone())
-    }
-
     pub fn extensions(&self) -> ExtensionsClient<Backend> {
         ExtensionsClient::new(self.clone())
     }
@@ -183,27 +179,16 @@ impl Backend {
     /// Returns the served kinds of a group version and a plural; an empty text stands for all. Those of a version that an
     /// extension server answers for are left out.
     pub async fn discover(&self, api_version: &str, plural: &str) -> Result<rpc::DiscoverResponse, ApiError> {
-        Ok(self.discover_with_warning(api_version, plural).await?.0)
-    }
-
-    /// As [`Backend::discover`], with the warning about a deprecated version of the one kind that is named.
-    pub async fn discover_with_warning(
-        &self,
-        api_version: &str,
-        plural: &str,
-    ) -> Result<(rpc::DiscoverResponse, Option<String>), ApiError> {
         let request = rpc::DiscoverRequest {
             api_version: api_version.to_owned(),
             plural: plural.to_owned(),
             schemas: false,
         };
-        let (metadata, mut served, _) = self.objects().discover(request).await?.into_parts();
+        let mut served = self.objects().discover(request).await?.into_inner();
         for service in served.api_services.iter().filter(|service| service.is_extension) {
             served.kinds.retain(|kind| kind.api_version != service.api_version);
         }
-        let warning = metadata.into_headers().remove(header::WARNING);
-        let warning = warning.map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
-        Ok((served, warning))
+        Ok(served)
     }
 }
 

@@ -7,6 +7,7 @@ use crate::{
     authorities::Authorities,
     credentials::{Resolver, client_config, host_name},
     credentials_error::CredentialsError,
+    socket::WRITE_LIMIT,
     verify_error::{CertificateRejected, chain},
 };
 use http::Uri;
@@ -97,6 +98,7 @@ impl<C> Dialer<C> {
     ) -> Result<TlsStream<S>, DialError> {
         let connecting = TlsConnector::from(self.config.clone()).connect(self.host.clone(), stream);
         let mut stream = connecting.await.map_err(DialError::of)?;
+        stream.get_mut().1.set_buffer_limit(Some(WRITE_LIMIT));
         if let Some(credentials) = &self.credentials {
             let (inner, session) = stream.get_mut();
             credentials.admit(socket(inner), session).map_err(DialError::Io)?;

@@ -1,5 +1,7 @@
 //! TLS listener: a stream of connections that have completed their handshakes.
-use crate::{AnonymousConnections, Socket, credentials::Credentials, credentials_error::CredentialsError};
+use crate::{
+    AnonymousConnections, Socket, credentials::Credentials, credentials_error::CredentialsError, socket::WRITE_LIMIT,
+};
 use rustls::pki_types::CertificateDer;
 use std::{
     io,
@@ -136,6 +138,7 @@ async fn handshake(
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, greeting).await {
         Ok(Ok(mut stream)) => {
             let (socket, session) = stream.get_mut();
+            session.set_buffer_limit(Some(WRITE_LIMIT));
             if let Some(anonymous) = anonymous.filter(|_| session.peer_certificates().is_none()) {
                 socket._idle_timer = Some(anonymous.add(socket)?);
             }

@@ -17,6 +17,9 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 /// Most bytes that are read ahead.
 const READ_AHEAD: usize = 128 << 10;
 
+/// Most bytes that TLS encrypts before it writes them. With rustls' 64 KiB, a large frame would need several system calls.
+pub(crate) const WRITE_LIMIT: usize = 272 << 10;
+
 /// A TCP stream with a read buffer that exists only while more data arrives than its reader asks for.
 #[derive(Debug)]
 pub struct Socket {

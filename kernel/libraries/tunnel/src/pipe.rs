@@ -1,11 +1,11 @@
 //! The two ends of a tunnel: they turn a stream of bytes into the messages of a call, and back.
 //!
 //! Neither end queues messages. HTTP/2's flow control makes the sender wait for the reader.
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, future::ready, stream};
 use sampan_api::rpc::{TunnelChunk, tunnels_client::TunnelsClient};
 use std::net::SocketAddr;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream},
+    io::{AsyncRead, DuplexStream},
     net::{TcpStream, tcp::OwnedReadHalf},
     sync::oneshot,
 };
@@ -32,7 +32,7 @@ pub async fn carry(server: Channel, agent: SocketAddr) -> Result<(), Status> {
     let (reads, writes) = stream.into_split();
     // If the call has ended, the responses say why.
     let _ = connected.send(reads);
-    write_chunks(received, writes).await
+    sampan_relay::write(received, |chunk| chunk.data, writes).await
 }
 
 /// The server's end: returns the connection to the agent, and the responses of the call. Dropping one ends the other.
@@ -41,7 +41,8 @@ pub(crate) fn server_end(
 ) -> (DuplexStream, impl Stream<Item = TunnelChunk> + Send + 'static) {
     let (connection, inner) = tokio::io::duplex(CHUNK_BYTES);
     let (reads, writes) = tokio::io::split(inner);
-    let writing = AbortOnDropHandle::new(tokio::spawn(write_chunks(received, writes)));
+    let writing = sampan_relay::write(received, |chunk| chunk.data, writes);
+    let writing = AbortOnDropHandle::new(tokio::spawn(writing));
     let sent = read_chunks(reads).map(move |chunk| {
         let _ends_with_the_stream = &writing;
         chunk
@@ -55,25 +56,5 @@ fn read_once_connected(reads: oneshot::Receiver<OwnedReadHalf>) -> impl Stream<I
 
 /// Returns the bytes of a reader. An error ends them: TLS tells that from an orderly end.
 fn read_chunks<R: AsyncRead + Unpin + Send + 'static>(reads: R) -> impl Stream<Item = TunnelChunk> + Send + 'static {
-    stream::unfold(reads, |mut reads| async move {
-        let mut data: Vec<u8> = Vec::with_capacity(CHUNK_BYTES);
-        if reads.read_buf(&mut data).await.unwrap_or(0) == 0 {
-            return None;
-        }
-        Some((TunnelChunk { data: data.into() }, reads))
-    })
-}
-
-/// Writes all chunks, and shuts the writer down when the call ends or fails.
-async fn write_chunks<W: AsyncWrite + Unpin>(mut chunks: Streaming<TunnelChunk>, mut writes: W) -> Result<(), Status> {
-    let ended = loop {
-        match chunks.message().await {
-            Ok(Some(chunk)) => writes.write_all(&chunk.data).await?,
-            Ok(None) => break Ok(()),
-            Err(status) => break Err(status),
-        }
-    };
-    // It fails only if the reader is gone.
-    let _ = writes.shutdown().await;
-    ended
+    sampan_relay::read(reads, CHUNK_BYTES).filter_map(|data| ready(data.ok().map(|data| TunnelChunk { data })))
 }

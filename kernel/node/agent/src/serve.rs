@@ -22,8 +22,8 @@ use futures::{FutureExt, StreamExt, future::BoxFuture};
 use http::header::CONTENT_TYPE;
 use sampan_api::rpc::{
     self, blobs_server::BlobsServer, node_plugins_server::NodePluginsServer,
-    own_certificate_server::OwnCertificateServer, runtime_server::RuntimeServer,
-    volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
+    own_certificate_server::OwnCertificateServer, volume_moves_server::VolumeMovesServer,
+    volumes_server::VolumesServer,
 };
 use sampan_kubelet_api::{KubeletApi, authorization};
 use sampan_tls::{AnonymousConnections, Clients, TlsIncoming, grpc};
@@ -41,6 +41,9 @@ use tonic::{Request, Response, Status, Streaming, body::Body, service::Routes, t
 
 /// Interval and timeout of pings, by which the sessions of a lost server end.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
+
+/// Size limit of a message of the service `Runtime`.
+const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -138,10 +141,13 @@ fn on(
     .add_service(BlobsServer::new(blobs::Service::new(node.clone())))
     .add_service(VolumesServer::new(volumes::Service(node.storage.clone())))
     .add_service(VolumeMovesServer::new(volumes::Service(node.storage.clone())))
-    .add_service(RuntimeServer::new(Service {
-        node,
-        kubelet: kubelet.clone(),
-    }))
+    .add_service(sampan_relay::Server::new(
+        Service {
+            node,
+            kubelet: kubelet.clone(),
+        },
+        MAX_MESSAGE_BYTES,
+    ))
     .prepare();
 
     let service = Dispatcher {
@@ -155,8 +161,8 @@ fn on(
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .max_frame_size(rpc::MAX_FRAME_SIZE)
-        .initial_stream_window_size(rpc::REQUEST_WINDOW)
-        .initial_connection_window_size(rpc::REQUEST_WINDOW);
+        .initial_stream_window_size(rpc::STREAM_WINDOW)
+        .initial_connection_window_size(rpc::CONNECTION_WINDOW);
 
     Ok(Box::pin(async move {
         if let Err(error) = grpc::serve(server, grpc::Service::new(service), incoming, None).await {

@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 
 /// Size limit of a line, in bytes. The shim splits lines long before this.
 const MAX_LINE: u64 = 1 << 20;
-/// Size of a chunk that is sent at once, in bytes.
-const CHUNK_SIZE: usize = 32 << 10;
+/// Size of a chunk that is read or sent at once, in bytes.
+const CHUNK_SIZE: usize = 128 << 10;
 /// Polling interval of a log that is followed.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -41,7 +41,7 @@ pub struct Reader {
     path: PathBuf,
     /// The current file, positioned after the last complete read.
     newest: Option<BufReader<File>>,
-    /// An incomplete line at the end of the file.
+    /// The line that is being read. At the end of the file it may be incomplete.
     partial: Vec<u8>,
     wanted: LogOptions,
     /// Whether the last output did not end its line.
@@ -67,14 +67,12 @@ impl Reader {
         let files = files(&self.path)?;
         let count = files.len();
         for (number, file) in files.into_iter().enumerate() {
-            let mut reader = BufReader::new(file);
-            while open && let Some(line) = self.next_line(&mut reader)? {
-                let Some(text) = self.render(&line) else { continue };
+            let mut reader = buffered(file);
+            while open && self.read_line(&mut reader, &mut out)? {
                 match &mut last {
-                    Some((tail, lines)) => {
-                        keep_last(lines, text, *tail);
-                    }
-                    None => open = push(&mut out, &text, sink),
+                    Some(_) if out.is_empty() => {}
+                    Some((tail, lines)) => keep_last(lines, std::mem::take(&mut out), *tail),
+                    None => open = flush_if_full(&mut out, sink),
                 }
             }
             if number + 1 == count {
@@ -82,7 +80,8 @@ impl Reader {
             }
         }
         for text in last.into_iter().flat_map(|(_, lines)| lines) {
-            open = open && push(&mut out, &text, sink);
+            out.extend_from_slice(&text);
+            open = open && flush_if_full(&mut out, sink);
         }
         Ok(open && flush(&mut out, sink))
     }
@@ -92,17 +91,15 @@ impl Reader {
         let mut out = Vec::new();
         loop {
             if self.newest.is_none() {
-                self.newest = open(&self.path)?.map(BufReader::new);
+                self.newest = open(&self.path)?.map(buffered);
             }
             let Some(mut reader) = self.newest.take() else {
                 return Ok(flush(&mut out, sink));
             };
             // Check this before reading, so that everything written before the rotation is read.
             let is_rotated = is_rotated(&reader, &self.path)?;
-            while let Some(line) = self.next_line(&mut reader)? {
-                if let Some(text) = self.render(&line)
-                    && !push(&mut out, &text, sink)
-                {
+            while self.read_line(&mut reader, &mut out)? {
+                if !flush_if_full(&mut out, sink) {
                     return Ok(false);
                 }
             }
@@ -114,22 +111,26 @@ impl Reader {
             let read = identity(reader.get_ref())?;
             let mut files = files(&self.path)?;
             let at = files.iter().position(|file| identity(file).ok() == Some(read));
-            self.newest = files.drain(at.map_or(0, |at| at + 1)..).next().map(BufReader::new);
+            self.newest = files.drain(at.map_or(0, |at| at + 1)..).next().map(buffered);
         }
     }
 
-    /// Returns the next complete line, or `None` if there is none yet.
-    fn next_line(&mut self, reader: &mut BufReader<File>) -> io::Result<Option<Vec<u8>>> {
+    /// Adds the text of the next complete line to `out`. Returns false if there is none yet.
+    fn read_line(&mut self, reader: &mut BufReader<File>, out: &mut Vec<u8>) -> io::Result<bool> {
         let room = MAX_LINE.saturating_sub(self.partial.len() as u64).max(1);
         reader.by_ref().take(room).read_until(b'\n', &mut self.partial)?;
-        let whole = self.partial.last() == Some(&b'\n') || self.partial.len() as u64 >= MAX_LINE;
-        Ok(whole.then(|| std::mem::take(&mut self.partial)))
+        let is_whole = self.partial.last() == Some(&b'\n') || self.partial.len() as u64 >= MAX_LINE;
+        if is_whole {
+            self.render(out);
+            self.partial.clear();
+        }
+        Ok(is_whole)
     }
 
-    /// Formats a line such as `2026-03-01T12:00:00.123456789Z stdout F text` for the user. Returns `None` if it is
+    /// Formats the line, such as `2026-03-01T12:00:00.123456789Z stdout F text`, for the user. Returns `None` if it is
     /// filtered out.
-    fn render(&mut self, line: &[u8]) -> Option<Vec<u8>> {
-        let line = line.strip_suffix(b"\n").unwrap_or(line);
+    fn render(&mut self, out: &mut Vec<u8>) -> Option<()> {
+        let line = self.partial.strip_suffix(b"\n").unwrap_or(&self.partial);
         let mut parts = line.splitn(4, |byte| *byte == b' ');
         let time = parts.next()?;
         let _stream = parts.next()?;
@@ -141,7 +142,6 @@ impl Reader {
         {
             return None;
         }
-        let mut out = Vec::with_capacity(text.len() + 40);
         if self.wanted.timestamps && !self.mid_line {
             out.extend_from_slice(time.as_bytes());
             out.push(b' ');
@@ -152,7 +152,7 @@ impl Reader {
         if !self.mid_line {
             out.push(b'\n');
         }
-        Some(out)
+        Some(())
     }
 }
 
@@ -167,13 +167,18 @@ fn keep_last(lines: &mut VecDeque<Vec<u8>>, text: Vec<u8>, tail: usize) {
     }
 }
 
-fn push(out: &mut Vec<u8>, text: &[u8], sink: Sink<'_>) -> bool {
-    out.extend_from_slice(text);
+fn buffered(file: File) -> BufReader<File> {
+    BufReader::with_capacity(CHUNK_SIZE / 2, file)
+}
+
+fn flush_if_full(out: &mut Vec<u8>, sink: Sink<'_>) -> bool {
     out.len() < CHUNK_SIZE || flush(out, sink)
 }
 
 fn flush(out: &mut Vec<u8>, sink: Sink<'_>) -> bool {
-    out.is_empty() || sink(std::mem::take(out).into())
+    let chunk = Bytes::copy_from_slice(out);
+    out.clear();
+    chunk.is_empty() || sink(chunk)
 }
 
 /// Opens the files of a log, oldest first.

@@ -140,6 +140,7 @@ impl Container<'_> {
         }
 
         let (reader, writer) = io::pipe()?;
+        sampan_system::enlarge_pipe(&writer);
         let packed = spawn_blocking(move || pack(&source, &name, writer));
         let end = self
             .exec(&command, Streams::new(Some(Box::new(reader)), io::stderr()))
@@ -161,6 +162,7 @@ impl Container<'_> {
             name.clone()
         };
         let (reader, writer) = io::pipe()?;
+        sampan_system::enlarge_pipe(&writer);
         let unpacked = spawn_blocking(move || unpack(reader, Path::new(&name), &to));
         let end = self
             .exec(

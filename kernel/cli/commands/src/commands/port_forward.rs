@@ -2,7 +2,7 @@
 use crate::{owner_pods, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use futures::StreamExt;
+use futures::{StreamExt, future::ready, stream};
 use sampan_api::{
     rpc::PortForwardRequest,
     views::{Container, ContainerPort, IntOrString, Pod, ServicePort},
@@ -16,19 +16,13 @@ use std::{
     str::FromStr,
     sync::Arc,
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, tcp::OwnedReadHalf},
-};
+use tokio::net::{TcpListener, TcpStream};
 
 const EXAMPLES: &str = "Examples:
   sampan port-forward web-6d4cf56db6-abcde 8080:80
   sampan port-forward svc/web 8080:http            # a Service's port, by number or name
   sampan port-forward deploy/web 8080 :5432        # the same local port; any local port
   sampan port-forward --address 0.0.0.0 pod/db 5432";
-
-/// Maximum number of bytes per message.
-const CHUNK_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -198,39 +192,18 @@ async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Re
 /// Forwards the data of one connection in both directions.
 pub async fn carry(stream: TcpStream, port: u16, way: &ForwardTarget) -> Result<()> {
     stream.set_nodelay(true)?;
-    let (reads, mut writes) = stream.into_split();
+    let (reads, writes) = stream.into_split();
     let first = PortForwardRequest {
         namespace: way.namespace.clone(),
         pod: way.pod.clone(),
         port: port.into(),
         ..PortForwardRequest::default()
     };
-    let pieces = futures::stream::iter([first]).chain(futures::stream::unfold(reads, next));
-    let answers = way.session.runtime().port_forward(pieces).await;
-    let mut answers = answers.map_err(|status| way.session.error(status))?.into_inner();
-    while let Some(answer) = answers.message().await.map_err(|status| way.session.error(status))? {
-        // The local client has disconnected.
-        if writes.write_all(&answer.data).await.is_err() {
-            return Ok(());
-        }
-    }
-    let _ = writes.shutdown().await;
-    Ok(())
-}
-
-async fn next(mut reads: OwnedReadHalf) -> Option<(PortForwardRequest, OwnedReadHalf)> {
-    let mut piece = vec![0; CHUNK_BYTES];
-    match reads.read(&mut piece).await {
-        Ok(0) | Err(_) => None,
-        Ok(length) => {
-            piece.truncate(length);
-            let request = PortForwardRequest {
-                data: piece.into(),
-                ..PortForwardRequest::default()
-            };
-            Some((request, reads))
-        }
-    }
+    let rest = sampan_relay::read(reads, sampan_relay::CHUNK_BYTES).filter_map(|data| ready(data.ok().map(Into::into)));
+    let responses = sampan_relay::port_forward(way.session.channel(), stream::iter([first]).chain(rest)).await;
+    let responses = responses.map_err(|status| way.session.error(status))?.into_inner();
+    let written = sampan_relay::write(responses, |response| response.data, writes).await;
+    written.map_err(|status| way.session.error(status))
 }
 
 #[cfg(test)]

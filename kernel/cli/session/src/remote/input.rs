@@ -2,14 +2,12 @@
 use super::{End, Requests};
 use anyhow::{Context, Result};
 use sampan_api::rpc::{STDIN_WINDOW, exec_request::Input};
+use sampan_relay::CHUNK_BYTES;
 use std::{
     io::{self, Read},
     str::FromStr,
     sync::mpsc::Receiver,
 };
-
-/// Most input that is read at once, in bytes.
-const CHUNK_SIZE: usize = 256 << 10;
 
 /// Sends the input and its end. Returns only if the user detaches, or the input cannot be read.
 pub(super) async fn send(
@@ -33,12 +31,12 @@ fn copy(
     requests: &Requests,
     acknowledged: &Receiver<u64>,
 ) -> io::Result<Option<End>> {
-    let mut buffer = vec![0; CHUNK_SIZE];
+    let mut buffer = vec![0; CHUNK_BYTES];
     let mut window = STDIN_WINDOW as u64;
     loop {
         let mut data = match stdin.read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            length => buffer[..length?].to_vec(),
+            length => take(&mut buffer, length?),
         };
         if data.is_empty() {
             let _ = requests.send(Input::CloseStdin(true).into());
@@ -64,6 +62,16 @@ fn copy(
             return Ok(None);
         }
     }
+}
+
+/// Returns the first bytes of a buffer. A few are copied, so that they do not keep a large buffer alive.
+fn take(buffer: &mut Vec<u8>, length: usize) -> Vec<u8> {
+    if length < buffer.len() / 2 {
+        return buffer[..length].to_vec();
+    }
+    let mut data = std::mem::replace(buffer, vec![0; CHUNK_BYTES]);
+    data.truncate(length);
+    data
 }
 
 /// A sequence of keys that detaches, written as `ctrl-p,ctrl-q`. An empty one never does.

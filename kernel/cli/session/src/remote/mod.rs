@@ -23,7 +23,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 
 /// Messages of output that may wait for their stream.
-const QUEUE_LENGTH: usize = 16;
+const QUEUE_LENGTH: usize = 4;
 
 type Requests = mpsc::UnboundedSender<rpc::ExecRequest>;
 
@@ -135,7 +135,7 @@ impl Connection {
         };
         let (requests, queued) = mpsc::unbounded_channel();
         requests.send(Input::Start(start).into())?;
-        let call = async { session.runtime().exec(UnboundedReceiverStream::new(queued)).await };
+        let call = sampan_relay::exec(session.channel(), UnboundedReceiverStream::new(queued));
         let responses = session.once(call).await?;
         Ok(Connection {
             streams,

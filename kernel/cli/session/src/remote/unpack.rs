@@ -10,13 +10,13 @@ use sampan_system::files;
 use std::{
     cell::Cell,
     fs::{self, File},
-    io::{self, BufReader, Read},
+    io::{self, BufReader, BufWriter, Read, Write},
     path::{self, Component, Path, PathBuf},
 };
 use tar::{Archive, Entry, EntryType};
 
 /// Size of the buffer for an archive, in bytes.
-pub const BUFFER_SIZE: usize = 128 << 10;
+pub const BUFFER_SIZE: usize = sampan_relay::CHUNK_BYTES;
 
 /// Most bytes between the contents of two files. Long names and extended headers are read into memory.
 const MAX_HEADER_BYTES: u64 = 1 << 20;
@@ -201,8 +201,10 @@ fn write(root: &File, path: &Path, content: impl Read, size: u64, mode: u32) -> 
     written
 }
 
-fn copy(content: impl Read, size: u64, mut file: File) -> Result<()> {
+fn copy(content: impl Read, size: u64, file: File) -> Result<()> {
+    let mut file = BufWriter::with_capacity(size.min(BUFFER_SIZE as u64) as usize, file);
     let copied = io::copy(&mut content.take(size), &mut file)?;
+    file.flush()?;
     ensure!(copied == size, "the transfer ended after {copied} of {size} bytes");
     Ok(())
 }

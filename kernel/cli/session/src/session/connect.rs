@@ -11,10 +11,6 @@ use sampan_tls::{Credentials, KeyPair, Proxies, RacingDialer, grpc, servers::Ser
 use std::{error::Error, io, sync::Arc};
 use tonic::{ConnectError, Status, transport::Channel};
 
-/// Flow control windows, for large lists and images. Bytes.
-const STREAM_WINDOW: u32 = 4 << 20;
-const CONNECTION_WINDOW: u32 = 8 << 20;
-
 /// The next step for a user who has given kubectl's file.
 const OWN_FILE: &str = "use the file that `sampan up` writes, by default ~/.sampan/config, and not that of kubectl";
 
@@ -38,8 +34,8 @@ pub fn channel_to(access: &Access, servers: Servers) -> Result<Channel> {
     let dialer = credentials(access)?.dialer(servers.with_proxies(Proxies::from_env()), &host)?;
     let endpoint = sampan_tls::servers::endpoint()
         .max_frame_size(rpc::MAX_FRAME_SIZE)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW);
+        .initial_stream_window_size(rpc::STREAM_WINDOW)
+        .initial_connection_window_size(rpc::CONNECTION_WINDOW);
     Ok(grpc::Connector::new(RacingDialer(dialer)).connect_lazy(&endpoint))
 }
 

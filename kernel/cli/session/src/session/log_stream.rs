@@ -42,7 +42,7 @@ impl Session {
         request.timestamps |= request.follow;
         Ok(LogStream {
             began: Instant::now(),
-            stream: self.once(self.runtime().logs(request.clone())).await?,
+            stream: self.once(sampan_relay::logs(self.channel(), request.clone())).await?,
             session: self.clone(),
             request,
             position,
@@ -79,7 +79,8 @@ impl LogStream {
             }
             tracing::debug!(%error, "resuming the log");
             tokio::time::sleep(RETRY_DELAY).await;
-            match self.session.once(self.session.runtime().logs(self.rest())).await {
+            let call = sampan_relay::logs(self.session.channel(), self.rest());
+            match self.session.once(call).await {
                 Ok(stream) => {
                     (self.stream, self.outage) = (stream, Some((since, Instant::now())));
                     return Ok(());

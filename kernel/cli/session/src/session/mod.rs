@@ -134,7 +134,8 @@ impl Session {
         }
     }
 
-    fn channel(&self) -> Connection {
+    /// Returns the connection, for the calls of `sampan_relay`.
+    pub fn channel(&self) -> Connection {
         InterceptedService::new(self.channel.clone(), self.impersonation.clone())
     }
 

@@ -17,14 +17,13 @@ pub fn duplicate(stream: impl AsFd) -> io::Result<File> {
 
 /// Returns stdin for a remote process.
 pub fn input() -> io::Result<Box<dyn Read + Send>> {
-    // If it is a pipe, a larger one gives fewer messages.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::pipe::fcntl_setpipe_size(stdin(), 256 << 10);
+    crate::enlarge_pipe(&stdin());
     Ok(Box::new(duplicate(stdin())?))
 }
 
 /// Returns stdout or stderr for a remote process: it takes any bytes, and shows them at once.
 pub fn output(stream: impl AsFd) -> io::Result<Box<dyn Write + Send>> {
+    crate::enlarge_pipe(&stream);
     Ok(Box::new(duplicate(stream)?))
 }
 

@@ -1,12 +1,9 @@
 //! The bytes of a stream, as chunks in short queues.
-use bytes::{Bytes, BytesMut};
-use futures::{StreamExt, stream::BoxStream};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt},
-    sync::mpsc,
-};
+use bytes::Bytes;
+use futures::{StreamExt, future::ready, stream::BoxStream};
+use tokio::{io::AsyncRead, sync::mpsc};
 
-/// Most bytes in one chunk of data that is passed on.
+/// Most bytes in one chunk of a client's messages; kubectl sends no more at once.
 pub const CHUNK_BYTES: usize = 32 << 10;
 
 /// Chunks that may wait for their reader, in each direction.
@@ -18,12 +15,8 @@ pub type Writes = mpsc::Sender<Bytes>;
 
 /// Returns what is read, up to the end or the first error.
 pub fn chunks(reads: impl AsyncRead + Send + Unpin + 'static) -> Reads {
-    let chunks = futures::stream::unfold(reads, |mut reads| async move {
-        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
-        reads.read_buf(&mut chunk).await.ok().filter(|length| *length > 0)?;
-        Some((chunk.freeze(), reads))
-    });
-    chunks.fuse().boxed()
+    let chunks = sampan_relay::read(reads, sampan_relay::CHUNK_BYTES);
+    chunks.filter_map(|chunk| ready(chunk.ok())).boxed()
 }
 
 /// Divides data into copies of at most [`CHUNK_BYTES`], so that a queue keeps no large message alive.

@@ -26,7 +26,7 @@ pub async fn serve<B>(api: Backend, target: &Target, mut request: http::Request<
         )?),
         _ => None,
     };
-    let chunks = limited(api.runtime().logs(asked).await?.into_inner(), limit);
+    let chunks = limited(sampan_relay::logs(api, asked).await?.into_inner(), limit);
     let Some(handshake) = handshake else {
         return Ok(response::streamed("text/plain", chunks));
     };

@@ -7,13 +7,12 @@ use super::{
 };
 use crate::{backend::Backend, query::Query, response::Response, target::Target};
 use bytes::Bytes;
-use futures::{Stream, StreamExt};
-use sampan_api::{ApiError, Reason, rpc};
-use std::{
-    collections::HashMap,
-    pin::Pin,
-    task::{Context, Poll},
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
 };
+use sampan_api::{ApiError, Reason, rpc};
+use std::collections::HashMap;
 use tokio::{sync::mpsc, task::JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -49,7 +48,7 @@ pub async fn serve<B>(api: Backend, target: &Target, mut request: http::Request<
         check_only: true,
         ..first.clone()
     };
-    api.runtime().port_forward(futures::stream::iter([check])).await?;
+    sampan_relay::port_forward(api.clone(), stream::iter([check])).await?;
 
     let pod = Pod { api, first };
     Ok(handshake.accept(move |mut connection| async move {
@@ -84,28 +83,9 @@ fn ports(query: &Query) -> Result<Vec<u16>, ApiError> {
     })
 }
 
-/// The requests of a call: the first one, and then the data.
-pub struct Requests(Option<rpc::PortForwardRequest>, Reads);
-
-impl Requests {
-    pub fn new(first: rpc::PortForwardRequest, data: Reads) -> Self {
-        Requests(Some(first), data)
-    }
-}
-
-impl Stream for Requests {
-    type Item = rpc::PortForwardRequest;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if let Some(first) = self.0.take() {
-            return Poll::Ready(Some(first));
-        }
-        let data = std::task::ready!(self.1.poll_next_unpin(context));
-        Poll::Ready(data.map(|data| rpc::PortForwardRequest {
-            data,
-            ..Default::default()
-        }))
-    }
+/// Returns the requests of a call: the first one, and then the data.
+pub fn requests(first: rpc::PortForwardRequest, data: Reads) -> BoxStream<'static, rpc::PortForwardRequest> {
+    stream::iter([first]).chain(data.map(Into::into)).boxed()
 }
 
 #[derive(Clone)]
@@ -128,9 +108,9 @@ impl Pod {
             port: port.into(),
             ..self.first
         };
-        let requests = Requests::new(first, ReceiverStream::new(input).boxed());
+        let requests = requests(first, ReceiverStream::new(input).boxed());
         let failure = |error: ApiError| format!("error forwarding port {port} to pod {name}: {error}");
-        let mut responses = match self.api.runtime().port_forward(requests).await {
+        let mut responses = match sampan_relay::port_forward(self.api, requests).await {
             Ok(responses) => responses.into_inner(),
             Err(status) => return Some(failure(status.into())),
         };

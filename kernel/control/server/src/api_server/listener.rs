@@ -19,8 +19,8 @@ use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
     image_sources_server::ImageSourcesServer, keys_server::KeysServer, membership_server::MembershipServer,
     nodes_server::NodesServer, objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer,
-    plugins_server::PluginsServer, rollouts_server::RolloutsServer, runtime_server::RuntimeServer,
-    trust_server::TrustServer, tunnels_server::TunnelsServer, volumes_server::VolumesServer,
+    plugins_server::PluginsServer, rollouts_server::RolloutsServer, trust_server::TrustServer,
+    tunnels_server::TunnelsServer, volumes_server::VolumesServer,
 };
 use sampan_auth::revocation::TrustService;
 use sampan_objects::{
@@ -141,7 +141,7 @@ pub async fn serve(
 fn routes(services: Services) -> (Routes, Routes) {
     let own_certificate = services.certificates.own.clone();
     let cluster = ClusterServer::new(services.cluster).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let runtime = RuntimeServer::new(services.runtime).max_decoding_message_size(MAX_CHUNK_BYTES);
+    let runtime = sampan_relay::Server::new(services.runtime, MAX_CHUNK_BYTES);
     let extensions = ExtensionsServer::new(services.extensions).max_decoding_message_size(MAX_REQUEST_BYTES);
     let local = services
         .objects
@@ -177,8 +177,8 @@ async fn serve_queue(
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .http2_max_header_list_size(MAX_HEADERS)
         .max_frame_size(rpc::MAX_FRAME_SIZE)
-        .initial_stream_window_size(rpc::REQUEST_WINDOW)
-        .initial_connection_window_size(rpc::REQUEST_WINDOW)
+        .initial_stream_window_size(rpc::STREAM_WINDOW)
+        .initial_connection_window_size(rpc::CONNECTION_WINDOW)
         .max_concurrent_streams(MAX_STREAMS)
         .concurrency_limit_per_connection(MAX_CALLS);
     let service = grpc::Service::new(authentication.layer(routes.prepare()));

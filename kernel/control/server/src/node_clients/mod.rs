@@ -21,8 +21,6 @@ use tonic::{
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const MAX_CHUNK_BYTES: usize = 64 << 20;
-/// Flow control window of a connection, in bytes. Each client that stops reading holds 2 MiB of it, and must not stall the others.
-const CONNECTION_WINDOW: u32 = 1 << 30;
 
 /// Connections to nodes, created on first use.
 pub struct NodeClients {
@@ -171,7 +169,7 @@ impl NodeClients {
         };
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| wrong(&error))?;
         let endpoint = endpoint
-            .initial_connection_window_size(CONNECTION_WINDOW)
+            .initial_connection_window_size(rpc::CONNECTION_WINDOW)
             .max_frame_size(rpc::MAX_FRAME_SIZE)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE);

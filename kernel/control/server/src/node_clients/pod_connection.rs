@@ -1,13 +1,10 @@
 //! Connects to a port of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::NodeClients;
-use futures::{StreamExt, TryFutureExt, stream};
+use futures::{FutureExt, StreamExt, TryFutureExt, future::ready, stream};
 use sampan_api::{ApiError, Object, rpc, views::PodSpec};
 use sampan_webhooks::{Forwarding, PodForwarder};
-use std::{future::pending, pin::pin};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
-    sync::oneshot,
-};
+use std::future::pending;
+use tokio::{io::DuplexStream, sync::oneshot};
 
 impl PodForwarder for NodeClients {
     fn forward(&self, pod: &Object, port: u16, pipe: DuplexStream) -> Result<Forwarding, ApiError> {
@@ -26,8 +23,8 @@ impl NodeClients {
         port: u16,
         pipe: DuplexStream,
     ) -> Result<impl Future<Output = Result<(), ApiError>> + Send + use<>, ApiError> {
-        let mut node = self.node_named(PodSpec::new(&pod.field_value("spec")).node_name())?;
-        let (reads, mut writes) = tokio::io::split(pipe);
+        let node = self.node_named(PodSpec::new(&pod.field_value("spec")).node_name())?;
+        let (reads, writes) = tokio::io::split(pipe);
 
         let first = rpc::PortForwardRequest {
             namespace: pod.metadata.namespace.clone(),
@@ -36,40 +33,20 @@ impl NodeClients {
             ..Default::default()
         };
         let (open, closed) = oneshot::channel::<()>();
-        let rest = stream::unfold((reads, open), |(mut reads, open)| async move {
-            let mut data = Vec::with_capacity(4096);
-            if reads.read_buf(&mut data).await.unwrap_or(0) == 0 {
-                let _ = open.send(());
-                return None;
-            }
-            let chunk = rpc::PortForwardRequest {
-                data: data.into(),
-                ..Default::default()
-            };
-            Some((chunk, (reads, open)))
-        });
+        let end = async move { open.send(()).ok().and(None) };
+        let rest = sampan_relay::read(reads, sampan_relay::CHUNK_BYTES).map(Result::ok);
+        let rest = rest
+            .chain(end.into_stream())
+            .filter_map(|data| ready(data.map(Into::into)));
+        let call = sampan_relay::port_forward(node.channel.clone(), stream::iter([first]).chain(rest));
 
         Ok(async move {
             // A dropped sender must not end the responses: the request stream is dropped once the node has sent everything, and
             // some of that may be unread.
-            let closed = pin!(closed.or_else(|_| pending::<Result<(), ()>>()));
-            let response = node.client.port_forward(stream::iter([first]).chain(rest)).await;
-            let mut chunks = response
-                .map_err(|status| node.explain(status))?
-                .into_inner()
-                .take_until(closed);
-            while let Some(chunk) = chunks.next().await {
-                if writes
-                    .write_all(&chunk.map_err(|status| node.explain(status))?.data)
-                    .await
-                    .is_err()
-                {
-                    break;
-                }
-            }
-            // It fails only if the other end is gone.
-            let _ = writes.shutdown().await;
-            Ok(())
+            let closed = closed.or_else(|_| pending::<Result<(), ()>>()).boxed();
+            let responses = call.await.map_err(|status| node.explain(status))?.into_inner();
+            let written = sampan_relay::write(responses.take_until(closed), |response| response.data, writes);
+            written.await.map_err(|status| node.explain(status))
         })
     }
 }

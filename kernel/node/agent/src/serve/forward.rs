@@ -4,6 +4,7 @@
 use super::ResponseStream;
 use crate::{node::Node, runtime};
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_api::{ApiError, Key, Reason, rpc};
 use sampan_kubelet_api::KubeletApi;
@@ -16,7 +17,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    io::{AsyncRead, AsyncWrite},
     sync::oneshot,
 };
 use tonic::{Status, Streaming};
@@ -25,9 +26,6 @@ use tonic::{Status, Streaming};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-
-/// Size of a message, in bytes.
-const CHUNK_SIZE: usize = 32 << 10;
 
 /// Connects to the pod, and copies data both ways until both directions have ended.
 ///
@@ -50,48 +48,25 @@ pub async fn forward(
 }
 
 fn relay<R, W>(
-    (reads, mut writes): (R, W),
-    mut data: Bytes,
-    mut requests: Streaming<rpc::PortForwardRequest>,
+    (reads, writes): (R, W),
+    first: Bytes,
+    requests: Streaming<rpc::PortForwardRequest>,
 ) -> ResponseStream<rpc::PortForwardResponse>
 where
     R: AsyncRead + Send + Unpin + 'static,
     W: AsyncWrite + Send + Unpin + 'static,
 {
+    let requests = stream::iter([Ok(first.into())]).chain(requests);
     sampan_tasks::spawn(async move {
-        loop {
-            if !data.is_empty() && writes.write_all(&data).await.is_err() {
-                return;
-            }
-            match requests.message().await {
-                Ok(Some(next)) => data = next.data,
-                // The client has sent everything: close this direction.
-                Ok(None) => break,
-                Err(_) => return,
-            }
-        }
-        let _ = writes.shutdown().await;
+        // The client knows why its requests have failed.
+        let _ = sampan_relay::write(requests, |request| request.data, writes).await;
     });
-    Box::pin(futures::stream::unfold(Some(reads), answer))
-}
-
-async fn answer<R: AsyncRead + Unpin>(
-    reads: Option<R>,
-) -> Option<(Result<rpc::PortForwardResponse, Status>, Option<R>)> {
-    let mut reads = reads?;
-    let mut piece = vec![0; CHUNK_SIZE];
-    match reads.read(&mut piece).await {
-        Ok(0) => None,
-        Ok(length) => {
-            piece.truncate(length);
-            let data = Bytes::from(piece);
-            Some((Ok(rpc::PortForwardResponse { data }), Some(reads)))
-        }
-        Err(error) => Some((
-            Err(Status::aborted(format!("the connection to the pod failed: {error}"))),
-            None,
-        )),
-    }
+    Box::pin(
+        sampan_relay::read(reads, sampan_relay::CHUNK_BYTES).map(|read| match read {
+            Ok(data) => Ok(rpc::PortForwardResponse { data }),
+            Err(error) => Err(Status::aborted(format!("the connection to the pod failed: {error}"))),
+        }),
+    )
 }
 
 async fn connect(node: &Arc<Node>, to: &rpc::PortForwardRequest) -> Result<tokio::net::TcpStream, ApiError> {

@@ -57,7 +57,7 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
         },
     );
 
-    let (sink, chunks) = mpsc::channel(16);
+    let (sink, chunks) = mpsc::channel(4);
     let uid = view.uid.clone();
     let name = container.name.clone();
     let follow = request.follow && !request.previous;

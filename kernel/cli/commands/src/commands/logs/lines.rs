@@ -1,7 +1,7 @@
 //! Writes a log to stdout: unchanged, or line by line with a prefix.
 use anyhow::Result;
 use sampan_output::terminal;
-use std::io::Write;
+use std::io::{BufWriter, Write};
 
 /// Longer lines are written in pieces. Bytes.
 const LONGEST_LINE: usize = 1 << 20;
@@ -36,18 +36,18 @@ impl LogWriter {
 
     /// Writes the complete lines of `part`, and removes them from it.
     fn write_lines(&mut self, out: &mut impl Write) -> Result<()> {
-        while let Some(end) = self
-            .part
-            .iter()
-            .position(|byte| *byte == b'\n')
-            .map(|end| end + 1)
-            .or_else(|| (self.part.len() > LONGEST_LINE).then_some(LONGEST_LINE))
-        {
-            out.write_all(self.prefix.as_deref().unwrap_or_default().as_bytes())?;
-            out.write_all(&self.part[..end])?;
-            self.part.drain(..end);
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let mut out = BufWriter::with_capacity(64 << 10, out);
+        let mut written = 0;
+        for line in self.part.split_inclusive(|byte| *byte == b'\n') {
+            if line.ends_with(b"\n") || line.len() > LONGEST_LINE {
+                out.write_all(prefix.as_bytes())?;
+                out.write_all(line)?;
+                written += line.len();
+            }
         }
-        Ok(())
+        self.part.drain(..written);
+        Ok(out.flush()?)
     }
 
     /// Writes what is left of the last line.

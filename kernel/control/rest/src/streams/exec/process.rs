@@ -49,7 +49,8 @@ impl Process {
         let (requests, queued) = mpsc::channel(QUEUE_LENGTH);
         // Cannot fail: the queue is empty, and its receiver is alive.
         let _ = requests.try_send(rpc::ExecRequest::from(exec_request::Input::Start(start)));
-        let responses = api.runtime().exec(ReceiverStream::new(queued)).await?.into_inner();
+        let responses = sampan_relay::exec(api.clone(), ReceiverStream::new(queued));
+        let responses = responses.await?.into_inner();
         Ok(Process {
             requests,
             responses,

@@ -6,7 +6,7 @@ mod links;
 use super::{
     chunks::{CHUNK_BYTES, chunks},
     connection, empty,
-    port_forward::Requests,
+    port_forward::requests,
 };
 use crate::{backend::Backend, body::RequestBody, response::Response, target::Target};
 use futures::{StreamExt, TryStreamExt, future::ready, stream};
@@ -17,7 +17,7 @@ use hyper_util::rt::TokioIo;
 use sampan_api::{ApiError, rpc};
 use sampan_http::{Connection, client};
 use std::{fmt::Display, io, sync::Arc, time::Duration};
-use tokio::io::{AsyncWriteExt, DuplexStream};
+use tokio::io::DuplexStream;
 use tokio_util::sync::CancellationToken;
 
 /// Time for which a service may still send after the client has closed its side.
@@ -102,29 +102,24 @@ fn split_name(text: &str) -> Result<(bool, &str, &str), ApiError> {
 /// Returns a connection to the target. It lasts until either side closes it.
 async fn connect(api: &Backend, first: rpc::PortForwardRequest, method: Method) -> Result<DuplexStream, ApiError> {
     let (near, far) = tokio::io::duplex(2 * CHUNK_BYTES);
-    let (reads, mut writes) = tokio::io::split(far);
+    let (reads, writes) = tokio::io::split(far);
     let closed = CancellationToken::new();
     let data = chunks(reads).chain(stream::unfold(closed.clone().drop_guard(), |_| ready(None)));
-    let mut call = tonic::Request::new(Requests::new(first, data.boxed()));
+    let mut call = tonic::Request::new(requests(first, data.boxed()));
     // The server derives the verb to authorize from this method. Only a call within the process can carry an extension.
     call.extensions_mut().insert(method);
-    let mut responses = api.runtime().port_forward(call).await?.into_inner();
+    let responses = sampan_relay::port_forward(api.clone(), call).await?.into_inner();
     tokio::spawn(async move {
-        let copy = async {
-            while let Ok(Some(response)) = responses.message().await
-                && writes.write_all(&response.data).await.is_ok()
-            {}
-        };
+        let copy = sampan_relay::write(responses, |response| response.data, writes);
         // A silent service must not keep the call open after its client has left.
         let abandoned = async {
             closed.cancelled().await;
             tokio::time::sleep(HALF_CLOSED_TIMEOUT).await;
         };
         tokio::select! {
-            () = copy => {}
+            _ = copy => {}
             () = abandoned => {}
         }
-        let _ = writes.shutdown().await;
     });
     Ok(near)
 }

@@ -34,16 +34,13 @@ pub async fn forward(
     audit::note_session(&start, subresource);
     service.admission.allow_session(who, &start).await?;
 
-    let mut node = service.nodes.node_of_pod(&start.namespace, &start.pod)?;
+    let node = service.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
     // dropped.
     let (responding, dropped) = oneshot::channel::<()>();
     let rest = tokio_stream::StreamExt::map_while(requests, Result::ok).take_until(dropped);
-    let responses = match node
-        .client
-        .exec(stream::iter([Input::Start(start).into()]).chain(rest))
-        .await
-    {
+    let requests = stream::iter([Input::Start(start).into()]).chain(rest);
+    let responses = match sampan_relay::exec(node.channel.clone(), requests).await {
         Ok(responses) => node.chunks(responses.into_inner()),
         Err(status) if status.code() == Code::Unimplemented => {
             let message = format!(

@@ -134,8 +134,8 @@ impl rpc::runtime_server::Runtime for Runtime {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut request.namespace);
         }
         self.check_pod(&who, Verb::Get, (&request.namespace, &request.pod), "log")?;
-        let mut node = self.nodes.node_of_pod(&request.namespace, &request.pod)?;
-        match node.client.logs(request).await {
+        let node = self.nodes.node_of_pod(&request.namespace, &request.pod)?;
+        match sampan_relay::logs(node.channel.clone(), request).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
             Err(status) => Err(node.explain(status).into()),
         }
@@ -195,7 +195,7 @@ impl rpc::runtime_server::Runtime for Runtime {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut first.namespace);
         }
 
-        let mut node = match first.proxy.clone() {
+        let node = match first.proxy.clone() {
             Some(target) => proxy::resolve(self, &who, method.as_ref(), &target, &mut first).await?,
             None => {
                 let pod = (first.namespace.as_str(), first.pod.as_str());
@@ -209,10 +209,8 @@ impl rpc::runtime_server::Runtime for Runtime {
         }
 
         // The stream to the node ends when the client aborts.
-        let rest = chunks.take_while(|chunk| std::future::ready(chunk.is_ok()));
-        let rest = rest.filter_map(|chunk| std::future::ready(chunk.ok()));
-        let whole = stream::iter([first]).chain(rest);
-        match node.client.port_forward(whole).await {
+        let rest = tokio_stream::StreamExt::map_while(chunks, Result::ok);
+        match sampan_relay::port_forward(node.channel.clone(), stream::iter([first]).chain(rest)).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
             Err(status) => Err(node.explain(status).into()),
         }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use rustix::{buffer::spare_capacity, io::Errno};
 use sampan_api::rpc::exec_response::Output;
+use sampan_relay::CHUNK_BYTES;
 use sampan_shim::Descriptor;
 use std::{collections::HashMap, io, os::fd::OwnedFd, pin::pin, time::Duration};
 use tokio::{
@@ -14,8 +15,8 @@ use tokio::{
     sync::oneshot,
 };
 
-/// Most output in one message, in bytes: the capacity of a pipe.
-const CHUNK_SIZE: usize = 64 << 10;
+/// The capacity with which Linux creates a pipe, in bytes.
+const FIRST_PIPE_SIZE: usize = 64 << 10;
 
 /// Time for which processes that a command has left in the background can keep its output open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ pub async fn send(
 /// Sends the output in the first bytes of a log, whose lines are `TIME STREAM F|P TEXT`.
 async fn replay(log: OwnedFd, length: u64, client: &Client) -> io::Result<()> {
     let log = File::from_std(log.into()).take(length);
-    let mut lines = BufReader::with_capacity(CHUNK_SIZE, log).split(b'\n');
+    let mut lines = BufReader::with_capacity(CHUNK_BYTES, log).split(b'\n');
     while let Some(line) = lines.next_segment().await? {
         let fields: Vec<_> = line.splitn(4, |byte| *byte == b' ').collect();
         let [_, stream, tag, text] = fields[..] else { continue };
@@ -103,10 +104,16 @@ async fn copy(
 
 /// Reads without waiting. Returns `None` at the end, which a terminal reports as `EIO`.
 fn read(stream: &pipe::Receiver) -> io::Result<Option<Bytes>> {
-    let mut data = Vec::with_capacity(CHUNK_SIZE);
+    let mut data = Vec::with_capacity(CHUNK_BYTES);
     match rustix::io::read(stream, spare_capacity(&mut data)) {
         Ok(0) | Err(Errno::IO) => Ok(None),
-        Ok(_) => Ok(Some(data.into())),
+        Ok(length) => {
+            if length == FIRST_PIPE_SIZE {
+                // The pipe was full. It stays as it is beyond the user's limit of pipe memory.
+                let _ = rustix::pipe::fcntl_setpipe_size(stream, CHUNK_BYTES);
+            }
+            Ok(Some(data.into()))
+        }
         Err(error) => Err(error.into()),
     }
 }
