@@ -44,7 +44,8 @@ fn in_a_large_cluster_the_stop_waits_for_the_nodes_that_get_the_slices_later() {
         let mut fixture = Fixture::new(simple("Always"));
         fixture.settle();
         fixture.actual.watch_delay = 300;
-        fixture.now = fixture.actual.conditions["Ready"].1 + age;
+        assert!(fixture.condition("Ready"));
+        fixture.now += age;
         assert_eq!(fixture.delete(30).is_empty(), wait > 0);
         assert!(wait == 0 || fixture.wake_at == Some(fixture.now + wait));
     }
