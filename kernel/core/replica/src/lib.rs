@@ -351,8 +351,8 @@ impl ReplicaHandle {
         let _ = self.requests.try_send(Request::TransferLeadership(member));
     }
 
-    /// Frees the memory and the disk space that past writes have taken. Watches may no longer resume from before the revision
-    /// `old`. Meant to be called every minute; a busy replica may ignore it. Never blocks.
+    /// Frees the memory and the disk space that past writes have taken, and starts a checkpoint that is due. Watches may no longer
+    /// resume from before the revision `old`. Meant to be called every minute; a busy replica may ignore it. Never blocks.
     pub fn trim(&self, old: Revision) {
         let _ = self.requests.try_send(Request::Trim(old));
     }

@@ -99,6 +99,8 @@ pub struct Driver {
     /// Size of the newest checkpoint, and of the log when it was written.
     pub(super) checkpoint_bytes: u64,
     pub(super) logged_before: u64,
+    /// The growth of the log at which a checkpoint no longer waits for a trim.
+    pub(super) burst_bytes: u64,
     /// Size of the log at the last trim.
     logged_at_trim: u64,
     /// The time of the last failed checkpoint; `None` again after a successful one.
@@ -159,6 +161,7 @@ impl Driver {
             replica,
             checkpoint_bytes,
             logged_before: 0,
+            burst_bytes: persisting::burst_bytes(&dir),
             logged_at_trim: 0,
             checkpoint_failed: None,
             log,

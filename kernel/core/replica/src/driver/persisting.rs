@@ -14,12 +14,20 @@ use sampan_api::{ApiError, Reason};
 use sampan_state::{Outcome, Output, Persisted, ReplicaError, Snapshot, eraftpb::Message};
 use std::{
     io,
+    path::Path,
     time::{Duration, Instant},
 };
 
-/// A checkpoint is due when the log has grown, since the last one, by this many bytes and by that checkpoint's size. The second
-/// bound keeps a few changes from rewriting a large state.
-const CHECKPOINT_AFTER: u64 = 32 << 20;
+/// The next trim starts a checkpoint once the log has grown, since the last one, by this many bytes and by that checkpoint's
+/// size. The second bound keeps a few changes from rewriting a large state.
+pub(super) const CHECKPOINT_AFTER: u64 = 32 << 20;
+
+/// Between two trims the log may grow by this much instead, so that a burst of writes does not rewrite the state every few
+/// seconds. A start replays it in a few seconds.
+const BURST_BYTES: u64 = 256 << 20;
+
+/// A burst needs this much free space: the log reaches back two checkpoints, and the next one needs room, too.
+const BURST_ROOM: u64 = 8 * BURST_BYTES;
 
 /// Delay before another attempt at a checkpoint that could not be written.
 const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -47,6 +55,15 @@ pub struct PendingWrite {
     record: Option<Persisted>,
     /// The messages and results to release after the write.
     outcome: Option<Outcome>,
+}
+
+/// Returns the growth of the log at which a checkpoint no longer waits for a trim.
+pub(super) fn burst_bytes(dir: &Path) -> u64 {
+    if may_have_room(dir, BURST_ROOM) {
+        BURST_BYTES
+    } else {
+        CHECKPOINT_AFTER
+    }
 }
 
 impl Driver {
@@ -272,8 +289,12 @@ impl Driver {
             Some(Err(error)) => self.note_failed_checkpoint(&error),
             None => {}
         }
-        let due = self.logged_before + CHECKPOINT_AFTER.max(self.checkpoint_bytes);
-        if self.log.bytes() >= due {
+        self.checkpoint_after(self.burst_bytes);
+    }
+
+    /// Starts a checkpoint if the log has grown by these bytes, and by the size of the last one.
+    pub(super) fn checkpoint_after(&mut self, bytes: u64) {
+        if self.log.bytes() >= self.logged_before + bytes.max(self.checkpoint_bytes) {
             self.start_checkpoint();
         }
     }

@@ -1,5 +1,9 @@
 //! Frees the memory and the disk space that past writes have taken.
-use super::Driver;
+use super::{
+    Driver,
+    persisting::{CHECKPOINT_AFTER, burst_bytes},
+};
+use crate::LOG;
 use sampan_api::Revision;
 use sampan_state::Command;
 
@@ -10,11 +14,18 @@ const QUIET_BYTES: u64 = 128 << 10;
 const MIN_FREED_BYTES: u64 = 4 << 20;
 
 impl Driver {
-    /// Drops events up to a revision and old entries. In a quiet cluster it also starts a checkpoint, if two of them free
-    /// disk space: the log reaches back to the older one.
+    /// Drops events up to a revision and old entries, and starts a checkpoint that is due.
     pub(super) fn trim(&mut self, old: Revision) {
         self.replica.trim_memory(old);
         sampan_heap::trim();
+
+        self.burst_bytes = burst_bytes(&self.config.dir.join(LOG));
+        self.checkpoint_if_quiet();
+        self.checkpoint_after(CHECKPOINT_AFTER);
+    }
+
+    /// Starts a checkpoint in a quiet cluster, if two of them free disk space: the log reaches back to the older one.
+    fn checkpoint_if_quiet(&mut self) {
         let logged = self.log.bytes();
         let is_quiet = logged.abs_diff(std::mem::replace(&mut self.logged_at_trim, logged)) <= QUIET_BYTES;
         let needed = 2 * self.replica.store().bytes();

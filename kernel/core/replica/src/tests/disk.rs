@@ -241,6 +241,7 @@ fn write_much(replica: &ReplicaHandle, dir: &Path, from: usize) -> usize {
     let (mut at, begun) = (from, Instant::now());
     while newest(dir) == before {
         put(replica, create(&format!("n{at}"), 1_000_000));
+        replica.trim(0);
         at += 1;
         assert!(
             begun.elapsed() < Duration::from_secs(120),

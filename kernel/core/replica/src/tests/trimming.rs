@@ -1,5 +1,8 @@
 //! Tests of trimming: it frees old events and the log, and loses neither recent events nor writes.
-use super::{close, create, key, open, put, relabel};
+use super::{
+    close, config, create, key, open, put, relabel,
+    stepped::{Stepped, propose},
+};
 use crate::ReplicaHandle;
 use sampan_api::{Operation, Reason, Write, plan::Deletion};
 use std::time::Duration;
@@ -33,6 +36,31 @@ fn only_old_events_are_dropped_and_only_if_they_are_large() {
     assert_eq!(trim(old, 2).since(old).unwrap().len(), 5);
     assert_eq!(replica.watch(old - 1).err().unwrap().reason, Reason::Expired);
     assert!(trim(u64::MAX, 3).history_bytes() < 1 << 20);
+}
+
+#[test]
+fn a_burst_of_writes_gets_its_checkpoint_at_the_next_trim_or_at_its_limit() {
+    for waits_for_trim in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let (replica, mut stepped) = Stepped::open(&config(dir.path()), Box::new(drop));
+        stepped.driver.burst_bytes = 40 << 20;
+        let mut write_up_to = |bytes: u64| {
+            while replica.status().log_bytes < bytes {
+                assert!(!stepped.driver.background.is_busy());
+                let _answer = propose(&replica, create("large", 1_000_000));
+                stepped.round();
+                stepped.driver.checkpoint_if_due();
+            }
+        };
+
+        write_up_to(if waits_for_trim { 34 << 20 } else { 40 << 20 });
+        if waits_for_trim {
+            assert!(!stepped.driver.background.is_busy());
+            replica.trim(0);
+            stepped.round();
+        }
+        assert!(stepped.driver.background.is_busy());
+    }
 }
 
 #[test]
