@@ -1,6 +1,7 @@
 //! Idle timeouts: they are counted from the last progress, so that slow transfers can continue.
+use super::splice::{CurrentPipe, is_placeholder};
 use std::{
-    io,
+    io::{self, IoSlice},
     pin::Pin,
     sync::{
         Arc,
@@ -14,6 +15,9 @@ use tokio::{
     net::TcpStream,
     time::{Instant, sleep_until},
 };
+
+/// Slices with at most so many bytes in all are joined, since a copy and send(2) cost less than writev(2).
+const MAX_JOINED: usize = 2 << 10;
 
 /// Time of the last progress.
 #[derive(Debug)]
@@ -84,11 +88,12 @@ impl ActivityTimer {
 pub struct TrackedStream {
     stream: TcpStream,
     activity: Arc<ActivityTimer>,
+    pipe: Option<Arc<CurrentPipe>>,
 }
 
 impl TrackedStream {
-    pub fn new(stream: TcpStream, activity: Arc<ActivityTimer>) -> Self {
-        TrackedStream { stream, activity }
+    pub fn new(stream: TcpStream, activity: Arc<ActivityTimer>, pipe: Option<Arc<CurrentPipe>>) -> Self {
+        TrackedStream { stream, activity, pipe }
     }
 
     fn wrote(&self, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -115,19 +120,31 @@ impl AsyncRead for TrackedStream {
 
 impl AsyncWrite for TrackedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let result = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        let result = match &self.pipe {
+            Some(pipe) if is_placeholder(bytes) => pipe.poll_send(&self.stream, bytes.len(), cx),
+            _ => Pin::new(&mut self.stream).poll_write(cx, bytes),
+        };
         self.wrote(result)
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // send(2) costs less than writev(2), which rustls would use for one record.
+        // A placeholder is written alone.
+        let placeholder = slices.iter().position(|slice| is_placeholder(slice));
+        let slices = &slices[..placeholder.map_or(slices.len(), |at| at.max(1))];
         if let [only] = slices {
             return self.poll_write(cx, only);
         }
+
+        if slices.iter().map(|slice| slice.len()).sum::<usize>() <= MAX_JOINED {
+            let mut joined = [0; MAX_JOINED];
+            let length = io::Write::write_vectored(&mut &mut joined[..], slices)?;
+            return self.poll_write(cx, &joined[..length]);
+        }
+
         let result = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
         self.wrote(result)
     }

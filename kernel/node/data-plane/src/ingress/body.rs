@@ -1,5 +1,5 @@
 //! Bodies of requests and responses: short texts of the proxy, or streams that are passed on.
-use super::{activity::ActivityTimer, exchange::UpstreamError, http1_connection::ResponseBody};
+use super::{activity::ActivityTimer, exchange::UpstreamError, http1_connection::ResponseBody, splice::Pipe};
 use crate::failures::Outcomes;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -77,6 +77,13 @@ impl Body {
     pub(super) fn holding(mut self, permit: impl Send + 'static) -> Self {
         self.held = Some(Box::new((self.held.take(), permit)));
         self
+    }
+
+    /// Lets a large body of a backend pass through a pipe. Nothing but the client's stream can read its bytes then.
+    pub(super) fn splice(&mut self, open: impl FnOnce() -> Option<Arc<Pipe>>) {
+        if let Content::Received(body) = &mut self.content {
+            body.splice(open);
+        }
     }
 
     /// Returns a timer for which each piece that is passed on counts as progress.

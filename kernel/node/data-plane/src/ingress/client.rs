@@ -1,7 +1,10 @@
 //! The facts about a client's connection, which all its requests share.
 //!
 //! Keeps the invariant I9 of `docs/internals/networking.md`.
-use super::{activity::ActivityTimer, headers::PreparedHeaders, request_target::RequestTarget, slots::ConnectionSlot};
+use super::{
+    activity::ActivityTimer, headers::PreparedHeaders, request_target::RequestTarget, slots::ConnectionSlot,
+    splice::CurrentPipe,
+};
 use crate::tables::ListenerSocket;
 use http::HeaderValue;
 use rustls::pki_types::CertificateDer;
@@ -27,6 +30,8 @@ pub struct ClientInfo {
     pub validation: Option<ClientValidation>,
     pub certificate: Option<ClientCertificate>,
     pub activity: Arc<ActivityTimer>,
+    /// Only a connection of plain HTTP/1 has one.
+    pub pipe: Option<Arc<CurrentPipe>>,
     pub slot: ConnectionSlot,
     /// The connection completes its current requests, and takes no new ones.
     pub closing: CancellationToken,

@@ -58,6 +58,8 @@ pub struct IngressLimits {
     pub body_files: usize,
     /// The bytes of the disk that these files leave free.
     pub min_free_disk: u64,
+    /// Number of responses that pass through a pipe. Further ones are copied.
+    pub pipes: usize,
 }
 
 impl Default for IngressLimits {
@@ -73,6 +75,8 @@ impl Default for IngressLimits {
             body_files: (descriptors / 20).min(1024) as usize,
             // Twice the threshold at which a node evicts pods.
             min_free_disk: 2 << 30,
+            // Half of the memory that Linux allows the pipes of a user.
+            pipes: (descriptors / 100).min(128) as usize,
         }
     }
 }

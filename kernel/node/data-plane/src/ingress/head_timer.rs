@@ -6,10 +6,7 @@ use super::activity::ActivityTimer;
 use hyper::rt::{Sleep, Timer};
 use std::{
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
@@ -18,8 +15,7 @@ use std::{
 pub struct HeadTimer {
     activity: Arc<ActivityTimer>,
     timeout: Duration,
-    /// A new connection has no time to be idle.
-    is_first: AtomicBool,
+    created: Instant,
 }
 
 impl HeadTimer {
@@ -27,16 +23,16 @@ impl HeadTimer {
         HeadTimer {
             activity,
             timeout,
-            is_first: AtomicBool::new(true),
+            created: Instant::now(),
         }
     }
 }
 
 impl Timer for HeadTimer {
+    /// Returns the timeout of the first head. A new connection has no time to be idle.
     fn sleep(&self, timeout: Duration) -> Pin<Box<dyn Sleep>> {
-        let is_first = self.is_first.swap(false, Ordering::Relaxed);
         Box::pin(HeadTimeout {
-            idle_reads: (!is_first).then(|| self.activity.reads()),
+            idle_reads: None,
             activity: self.activity.clone(),
             timeout,
             running: None,
@@ -45,6 +41,19 @@ impl Timer for HeadTimer {
 
     fn sleep_until(&self, _: Instant) -> Pin<Box<dyn Sleep>> {
         self.sleep(self.timeout)
+    }
+
+    /// Prepares the timeout for the next head.
+    fn reset(&self, sleep: &mut Pin<Box<dyn Sleep>>, _: Instant) {
+        if let Some(mut timeout) = sleep.as_mut().downcast_mut_pin::<HeadTimeout>() {
+            timeout.idle_reads = Some(self.activity.reads());
+            timeout.running = None;
+        }
+    }
+
+    /// hyper only computes the deadlines from this, which are ignored.
+    fn now(&self) -> Instant {
+        self.created
     }
 }
 

@@ -13,6 +13,9 @@ const SPARE_HEADERS: usize = ADDED_HEADERS;
 /// Maximum size of the line before a chunk, in bytes.
 const MAX_CHUNK_LINE: usize = 4 << 10;
 
+/// Chunks that have arrived together are joined up to so many bytes, since hyper writes at most 16 frames at a time.
+const JOINED_CHUNKS: usize = 4 << 10;
+
 pub type Result<T> = std::result::Result<T, &'static str>;
 
 /// The part of a body that comes next.
@@ -37,9 +40,29 @@ impl Decoder {
     }
 
     pub fn take_frame(&mut self, input: &mut BytesMut) -> Result<Option<Frame<Bytes>>> {
+        if let Some(mut data) = self.take_data(input)? {
+            // An error occurs again at the next call.
+            while data.len() < JOINED_CHUNKS
+                && let Ok(Some(more)) = self.take_data(input)
+            {
+                data.unsplit(more);
+            }
+            return Ok(Some(Frame::data(data.freeze())));
+        }
+
+        if *self == Decoder::Trailers
+            && let Some(lines) = take_lines(input)?
+        {
+            *self = Decoder::Length(0);
+            return (!lines.trim_ascii().is_empty()).then(|| trailers(&lines)).transpose();
+        }
+        Ok(None)
+    }
+
+    fn take_data(&mut self, input: &mut BytesMut) -> Result<Option<BytesMut>> {
         while !input.is_empty() {
             match self {
-                Decoder::Length(0) => break,
+                Decoder::Length(0) | Decoder::Trailers => break,
                 Decoder::Chunk(0) if input.starts_with(b"\r\n") => {
                     input.advance(2);
                     *self = Decoder::ChunkSize;
@@ -49,9 +72,9 @@ impl Decoder {
                 Decoder::Length(left) | Decoder::Chunk(left) => {
                     let count = (*left).min(input.len() as u64);
                     *left -= count;
-                    return Ok(Some(Frame::data(input.split_to(count as usize).freeze())));
+                    return Ok(Some(input.split_to(count as usize)));
                 }
-                Decoder::UntilClose => return Ok(Some(Frame::data(input.split().freeze()))),
+                Decoder::UntilClose => return Ok(Some(input.split())),
                 Decoder::ChunkSize => match httparse::parse_chunk_size(input) {
                     Ok(Status::Complete((line, size))) if input[0].is_ascii_hexdigit() => {
                         input.advance(line);
@@ -64,11 +87,6 @@ impl Decoder {
                     Ok(Status::Partial) if input.len() < MAX_CHUNK_LINE => break,
                     _ => return Err("a chunk has no valid size"),
                 },
-                Decoder::Trailers => {
-                    let Some(lines) = take_lines(input)? else { break };
-                    *self = Decoder::Length(0);
-                    return (!lines.trim_ascii().is_empty()).then(|| trailers(&lines)).transpose();
-                }
             }
         }
         Ok(None)

@@ -112,7 +112,8 @@ impl Listener {
 
         let is_http = self.socket.protocol == ListenerProtocol::Http;
         let is_h2 = is_http && has_http2_preface(&stream).await;
-        let stream = TrackedStream::new(stream, client.activity.clone());
+        client.pipe = (is_http && !is_h2).then(Arc::default);
+        let stream = TrackedStream::new(stream, client.activity.clone(), client.pipe.clone());
         if let Some(tls) = &self.tls {
             return self.open_tls(tls, stream, client).await;
         }
@@ -209,6 +210,7 @@ impl ClientInfo {
             validation: None,
             certificate: None,
             activity: holder.activity.clone(),
+            pipe: None,
             slot: proxy.connections.take(holder, &proxy.metrics),
             closing,
         }

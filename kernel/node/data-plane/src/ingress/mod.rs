@@ -6,7 +6,7 @@
 //!
 //! `listener` accepts connections within the limit of `slots`, and `handshake` makes their TLS. `server` reads their requests,
 //! `table` finds the route of each, and `proxy` carries it out. `forward` tries the backends of a `pool`, and `upstream` has the
-//! connections to one. `tunnel` and `udp` pass on all that is not HTTP.
+//! connections to one. `splice` moves large bodies. `tunnel` and `udp` pass on all that is not HTTP.
 mod access;
 mod access_check;
 mod access_log;
@@ -55,6 +55,7 @@ mod routing;
 mod server;
 mod slots;
 mod spellings;
+mod splice;
 mod state;
 mod table;
 mod threads;

@@ -114,6 +114,9 @@ impl Proxy {
         };
 
         self.metrics.answered(response.status());
+        if let Some(pipe) = &client.pipe {
+            response.body_mut().splice(|| pipe.open(&self.pipes));
+        }
         if let Some(line) = line {
             response = line.attach(response);
         }

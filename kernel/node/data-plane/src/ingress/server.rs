@@ -89,8 +89,8 @@ impl HttpConnection {
                 .max_header_size(limits.head)
                 .max_headers(limits.headers)
                 .max_buf_size(BUFFER.max(limits.head))
-                // A copy and send(2) cost less than writev(2).
-                .writev(false);
+                // hyper must queue the pieces of a body, since a copy of a placeholder would not be known as one.
+                .writev(true);
             let mut connection = settings.serve_connection(stream, service).with_upgrades();
             let served = Pin::new(&mut connection);
             let result = server::drain_after(served, |one| one.graceful_shutdown(), closing, deadline).await;

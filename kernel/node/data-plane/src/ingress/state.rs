@@ -8,7 +8,7 @@ use crate::{dns::Resolver, failures::Failures, held::HeldServices, tables::Proxy
 use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub struct Proxy {
@@ -20,6 +20,7 @@ pub struct Proxy {
     pub access_log: AccessLog,
     pub mirrors: MirrorLimit,
     pub body_buffers: BodyBuffers,
+    pub pipes: Arc<Semaphore>,
     pub timeouts: IngressTimeouts,
     pub limits: IngressLimits,
     pub connections: Arc<ConnectionSlots>,
@@ -67,6 +68,7 @@ impl Proxy {
             access_log: AccessLog::default(),
             mirrors: MirrorLimit::default(),
             body_buffers: BodyBuffers::new(&config.limits),
+            pipes: Arc::new(Semaphore::new(config.limits.pipes)),
             timeouts: config.timeouts,
             limits: config.limits,
             connections: ConnectionSlots::new(config.limits.connections),

@@ -39,7 +39,7 @@ async fn connect(proxy: &Proxy, pool: &str, is_encrypted: bool) -> Result<Connec
         match backend.connect(&proxy.certificates, &proxy.timeouts, tls, &[]).await {
             Ok(stream) => {
                 backend.outcomes.succeeded();
-                return Ok(stream);
+                return Ok(Box::new(stream));
             }
             Err(error) => proxy.count_unreached(pool, backend, &error),
         }
@@ -54,7 +54,7 @@ pub fn spawn(proxy: &Proxy, ours: OnUpgrade, response: &mut Response<Body>, clie
     run(proxy, client, proxy.timeouts.idle, async move {
         let ours = Box::new(TokioIo::new(ours.await?));
         let (theirs, read) = theirs.ok_or("the backend's connection cannot be upgraded")?;
-        join(theirs, &read, ours).await
+        join(Box::new(theirs), &read, ours).await
     });
 }
 

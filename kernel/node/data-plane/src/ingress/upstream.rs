@@ -5,9 +5,11 @@ use super::{
     certificates::{Certificates, Version},
     exchange::UpstreamError,
     headers::{self, PreparedHeaders},
-    http1_connection, http2,
+    http1_connection::{self, Stream},
+    http2,
 };
 use crate::failures::Outcomes;
+use futures::TryFutureExt;
 use http::{Request, Response, header};
 use parking_lot::Mutex;
 use rustix::net::sockopt;
@@ -22,6 +24,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{net::TcpStream, time::timeout};
+use tokio_util::either::Either;
 
 /// Time for which an unreachable backend is avoided, if there are others.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -113,7 +116,8 @@ impl Upstream {
                 Box::pin(connection.send(request, lines, self.address, &idle)).await
             }
             Connections::Http2(open) => {
-                let stream = Box::pin(open.stream(version, || connect(&["h2"])))
+                let connect = || connect(&["h2"]).map_ok(|stream| Box::new(stream) as Connection);
+                let stream = Box::pin(open.stream(version, connect))
                     .await
                     .map_err(UpstreamError::Unsent)?;
                 if let Some(client) = client {
@@ -131,14 +135,16 @@ impl Upstream {
         timeouts: &IngressTimeouts,
         tls: Option<&BackendTls>,
         protocols: &[&str],
-    ) -> Result<Connection, BoxError> {
+    ) -> Result<Stream, BoxError> {
         let connected = timeout(timeouts.connect, async {
             let stream = self.connect_tcp().await?;
             let Some(tls) = tls else {
-                return Ok(Box::new(stream) as Connection);
+                return Ok(Either::Left(stream));
             };
             let stream = backend_tls::connect(tls, certificates, protocols, stream).await;
-            stream.map_err(|error| BoxError::from(HandshakeError(error)))
+            stream
+                .map(Either::Right)
+                .map_err(|error| BoxError::from(HandshakeError(error)))
         });
         let connected = connected.await.unwrap_or_else(|elapsed| Err(elapsed.into()));
         *self.failed.lock() = connected.is_err().then(Instant::now);

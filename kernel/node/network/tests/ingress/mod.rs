@@ -7,6 +7,7 @@ mod connections;
 mod entries;
 mod fixtures;
 mod hostile;
+mod large_bodies;
 mod nginx_defaults;
 mod observation;
 mod options;

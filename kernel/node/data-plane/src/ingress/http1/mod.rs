@@ -16,14 +16,13 @@ pub use request::length_of;
 use super::{
     body::Body,
     exchange::UpstreamError,
-    http1_connection::{Connection, HEAD_BUFFER, IdleConnections, ResponseBody, poll_fill},
+    http1_connection::{Connection, HEAD_BUFFER, IdleConnections, ResponseBody, Stream, poll_fill},
 };
 use bytes::BytesMut;
 use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 use request::UploadError;
 use response::Head;
-use sampan_http::Connection as Stream;
 use std::{
     future::poll_fn,
     mem,
@@ -34,7 +33,10 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncWriteExt};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{
+    either::Either,
+    sync::{CancellationToken, DropGuard},
+};
 
 /// Time for which a request's body is still sent after the end of its response.
 const UPLOAD_LINGER: Duration = Duration::from_secs(30);
@@ -63,6 +65,22 @@ fn finish_in_task(upload: impl Future + Send + 'static) -> DropGuard {
         }
     });
     guard
+}
+
+/// Moves the task behind those that are ready, and returns at once if there are none.
+///
+/// Under load all requests then take one step before any takes the next. The code of that step stays in the processor's caches,
+/// and a peer wakes once for many writes. tokio's `yield_now` would first poll the sockets, with a system call.
+async fn let_others_catch_up() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 fn poll_head(
@@ -100,6 +118,7 @@ impl Connection {
             is_reusable,
         } = if length == Some(0) {
             *request.body_mut() = Body::empty();
+            let_others_catch_up().await;
             self.stream.write_all(&self.output).await?;
             self.stream.flush().await?;
             // The start of the buffer is in the processor's cache.
@@ -110,6 +129,7 @@ impl Connection {
             Box::pin(self.upload(request, length)).await?
         };
 
+        let_others_catch_up().await;
         self.is_reusable &= is_reusable;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             response
@@ -131,7 +151,8 @@ impl Connection {
 
     /// Sends a request with a body, and reads the head of the response meanwhile.
     async fn upload(&mut self, request: &mut Request<Body>, length: Option<u64>) -> Result<Head, UpstreamError> {
-        let (mut reader, writer) = tokio::io::split(mem::replace(&mut self.stream, Box::new(tokio::io::empty())));
+        let stream = mem::replace(&mut self.stream, Either::Right(Box::new(tokio::io::empty())));
+        let (mut reader, writer) = tokio::io::split(stream);
         let mut upload = Box::pin(request::upload(request, length, mem::take(&mut self.output), writer));
         let method = request.method();
         let mut head = poll_fn(|context| poll_head(&mut reader, &mut self.input, method, context));
@@ -152,7 +173,7 @@ impl Connection {
         self.is_reusable &= writer.is_some();
         self.stream = match writer {
             Some(writer) => reader.unsplit(writer),
-            None => Box::new(tokio::io::join(reader, tokio::io::sink())),
+            None => Either::Right(Box::new(tokio::io::join(reader, tokio::io::sink()))),
         };
         Ok(head)
     }

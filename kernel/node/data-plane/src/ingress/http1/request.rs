@@ -170,7 +170,7 @@ impl<W: AsyncWrite + Unpin> Upload<W> {
             match (frame.data_ref().filter(|data| !data.is_empty()), &mut left) {
                 (Some(data), Some(left)) => {
                     *left = left.checked_sub(data.len() as u64).ok_or_else(wrong_length)?;
-                    append(&mut self.output, [data]);
+                    self.write(data).await?;
                 }
                 (Some(data), None) => append(
                     &mut self.output,
@@ -193,6 +193,16 @@ impl<W: AsyncWrite + Unpin> Upload<W> {
             Some(_) => return Err(wrong_length()),
         }
         Ok(self.flush().await?)
+    }
+
+    /// Gathers a small piece, and sends a large one without a copy.
+    async fn write(&mut self, piece: &[u8]) -> io::Result<()> {
+        if piece.len() < WRITE_SIZE {
+            self.output.extend_from_slice(piece);
+            return Ok(());
+        }
+        self.flush().await?;
+        self.writer.write_all(piece).await
     }
 
     async fn flush(&mut self) -> io::Result<()> {

@@ -7,8 +7,12 @@ use hyper::body::Frame;
 use sampan_wasm::BoxError;
 use tokio::io::{AsyncReadExt, duplex};
 
-async fn send(stream: Stream, mut request: Request<Body>, idle: &Arc<IdleConnections>) -> Option<Response<Body>> {
-    let connection = Connection::new(stream, Version::default());
+async fn send(
+    stream: sampan_http::Connection,
+    mut request: Request<Body>,
+    idle: &Arc<IdleConnections>,
+) -> Option<Response<Body>> {
+    let connection = Connection::new(Either::Right(stream), Version::default());
     connection
         .send(&mut request, b"", "192.0.2.1:80".parse().unwrap(), idle)
         .await
@@ -24,7 +28,7 @@ async fn receive(method: &str, text: String, size: usize) -> Option<(String, boo
     assert!(response.headers().get_all("content-length").iter().count() <= 1);
     let body = response.into_body().collect().await.ok()?;
     let trailers = body.trailers().map(|all| format!("{all:?}")).unwrap_or_default();
-    let is_kept = !idle.0.lock().is_empty();
+    let is_kept = !idle.list.lock().is_empty();
     Some((String::from_utf8(body.to_bytes().into()).unwrap() + &trailers, is_kept))
 }
 
@@ -115,7 +119,7 @@ async fn an_upload_goes_on_after_an_early_response_and_its_connection_is_not_kep
     send(Box::new(ours), Request::post("/").body(body).unwrap(), &idle)
         .await
         .unwrap();
-    assert!(idle.0.lock().is_empty());
+    assert!(idle.list.lock().is_empty());
     sender.send("late").unwrap();
     let mut sent = String::new();
     theirs.read_to_string(&mut sent).await.unwrap();
@@ -130,7 +134,7 @@ async fn a_get_has_chunks_only_if_it_has_a_body_and_is_then_the_last_request() {
         theirs.write_all(b"HTTP/1.1 204 Empty\r\n\r\n").await.unwrap();
         let request = Request::new(streamed(futures::stream::iter(pieces.clone())));
         send(Box::new(ours), request, &idle).await.unwrap();
-        assert_eq!(idle.0.lock().pop().is_some(), pieces.is_empty());
+        assert_eq!(idle.list.lock().pop().is_some(), pieces.is_empty());
         theirs.read_to_string(&mut sent).await.unwrap();
         assert_eq!(
             sent.replace("\r\n", "|"),
@@ -170,4 +174,21 @@ async fn random_responses_are_read_the_same_however_they_are_split_or_damaged() 
         let body = async |size| receive("GET", text.clone(), size).await.map(|(body, _)| body);
         assert_eq!(body(size).await, body(text.len()).await, "seed {seed}");
     }
+}
+
+#[tokio::test]
+async fn a_thread_takes_the_connection_of_another_only_while_none_is_in_use() {
+    let idle = IdleConnections::default();
+    let _backends = [(); 2].map(|()| {
+        let (ours, theirs) = duplex(1);
+        idle.keep(Connection::new(Either::Right(Box::new(ours)), Version::default()));
+        theirs
+    });
+    let take = || idle.take(Version::default(), std::time::Instant::now());
+    let take_elsewhere = || std::thread::scope(|scope| scope.spawn(take).join().unwrap());
+
+    let in_use = take().unwrap();
+    assert!(take_elsewhere().is_none());
+    drop(in_use);
+    assert!(take_elsewhere().is_some());
 }

@@ -48,8 +48,8 @@ pub enum InvalidRoute {
 /// Returns whether an action passes each request on once, and changes none of its headers.
 fn only_forwards(action: &Action) -> bool {
     let Action::Forward(forward) = action else { return false };
-    let changes_headers =
-        !forward.request_headers.is_empty() || forward.targets.iter().any(|one| !one.request_headers.is_empty());
+    let changes_headers = !forward.request_headers.iter().all(RouteOptions::is_stated_by)
+        || forward.targets.iter().any(|one| !one.request_headers.is_empty());
 
     !changes_headers && forward.mirrors.is_empty() && forward.retry.is_none() && forward.timeouts == Timeouts::default()
 }
@@ -139,5 +139,23 @@ impl CompiledRoute {
         !denies(theirs)
             && [Access::default(), checks(ours)].contains(&checks(theirs))
             && [&Limits::default(), &ours.limits].contains(&&theirs.limits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_node_plugins::ingress::HeaderChange;
+
+    #[test]
+    fn an_option_is_no_change_of_headers() {
+        let removing = |name: &str| {
+            Action::Forward(Forward {
+                request_headers: vec![HeaderChange::Remove(name.to_owned())],
+                ..Forward::to("web")
+            })
+        };
+        assert!(only_forwards(&removing("x-sampan-allow-http")));
+        assert!(!only_forwards(&removing("x-role")));
     }
 }

@@ -20,15 +20,28 @@ impl RouteOptions {
             return options;
         };
         for change in &forward.request_headers {
-            let HeaderChange::Remove(name) = change else { continue };
-            match name.as_str() {
-                "x-sampan-buffer-body" => options.buffers_bodies = Some(true),
-                "x-sampan-stream-body" => options.buffers_bodies = Some(false),
-                "x-sampan-keep-underscores" => options.keeps_underscores = true,
-                "x-sampan-allow-http" => options.allows_http = true,
-                _ => {}
-            }
+            options.take(change);
         }
         options
+    }
+
+    /// Returns whether a change only states an option, and so concerns no request.
+    pub fn is_stated_by(change: &HeaderChange) -> bool {
+        RouteOptions::default().take(change)
+    }
+
+    /// Sets the option that a change states, and returns whether there is one.
+    fn take(&mut self, change: &HeaderChange) -> bool {
+        let HeaderChange::Remove(name) = change else {
+            return false;
+        };
+        match name.as_str() {
+            "x-sampan-buffer-body" => self.buffers_bodies = Some(true),
+            "x-sampan-stream-body" => self.buffers_bodies = Some(false),
+            "x-sampan-keep-underscores" => self.keeps_underscores = true,
+            "x-sampan-allow-http" => self.allows_http = true,
+            _ => return false,
+        }
+        true
     }
 }

@@ -1,5 +1,5 @@
 //! The targets of a route: where a share of its requests goes, and how they and their responses are changed.
-use super::InvalidRoute;
+use super::{InvalidRoute, options::RouteOptions};
 use crate::ingress::{headers, spellings};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use sampan_node_plugins::ingress::{Action, Forward, HeaderChange, PathRewrite, Redirect, Route, Target};
@@ -105,7 +105,8 @@ enum Change {
 
 impl HeaderChanges {
     fn new(of_route: &[HeaderChange], of_target: &[HeaderChange]) -> Result<Self, InvalidRoute> {
-        let changes = of_route.iter().chain(of_target).map(Change::new);
+        let of_route = of_route.iter().filter(|change| !RouteOptions::is_stated_by(change));
+        let changes = of_route.chain(of_target).map(Change::new);
         changes.collect::<Result<_, _>>().map(HeaderChanges)
     }
 
