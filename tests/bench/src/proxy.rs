@@ -24,7 +24,37 @@ const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 /// The proxies take turns, so that a change of the machine's pace affects all.
 const ROUNDS: usize = 5;
-const WRK: [&str; 5] = ["-t1", "-c64", "-d2s", "-H", "Host: web.example"];
+const WRK: [&str; 3] = ["-d2s", "-H", "Host: web.example"];
+
+const LARGE_BYTES: usize = 10_000_000;
+
+/// The requests of one case.
+struct Load {
+    case: &'static str,
+    /// What the figures call them.
+    title: &'static str,
+    path: &'static str,
+    wrk: [&'static str; 2],
+}
+
+const LOADS: [Load; 2] = [
+    Load {
+        case: "requests",
+        title: "requests on 64 connections",
+        path: "/",
+        wrk: ["-t1", "-c64"],
+    },
+    // One thread of wrk reads more slowly than the proxies send.
+    Load {
+        case: "bodies",
+        title: "responses of 10 MB on 8 connections",
+        path: "/large",
+        wrk: ["-t2", "-c8"],
+    },
+];
+
+/// With its defaults nginx would pass a large body through buffers of 4 KiB and a temporary file.
+const NGINX_LARGE_BUFFERS: &str = "proxy_buffering off; proxy_buffer_size 256k; proxy_buffers 4 256k;";
 
 /// The ports for HTTP and HTTPS.
 const SAMPAN: [u16; 2] = [80, 443];
@@ -47,6 +77,7 @@ pub fn run(case: &str, routes: usize) -> Result<Vec<Figure>> {
     let issued = rcgen::generate_simple_self_signed(["web.example".to_owned()])?;
     let (certificate, key) = (issued.cert.pem(), issued.signing_key.serialize_pem());
     fs::write(lab.path("tls.pem"), format!("{certificate}{key}"))?;
+    fs::write(lab.path("large"), vec![b'x'; LARGE_BYTES])?;
     let _backend = nginx(&lab, &pod, BACKEND, None)?;
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "web"}, "type": "kubernetes.io/tls",
         "stringData": {"tls.crt": certificate, "tls.key": key}});
@@ -59,8 +90,8 @@ pub fn run(case: &str, routes: usize) -> Result<Vec<Figure>> {
     lab.apply(&list(&[secret, service, web]))?;
     until_answer(&lab.host(0), "web", SAMPAN[0])?;
     let mut figures = Vec::new();
-    if "requests".contains(case) {
-        figures.extend(requests(&lab, &pod)?);
+    for load in LOADS.iter().filter(|load| load.case.contains(case)) {
+        figures.extend(requests(&lab, &pod, load)?);
     }
     if "routes".contains(case) {
         figures.extend(new_routes(&lab, routes)?);
@@ -93,11 +124,16 @@ fn nginx(lab: &Testbed, place: &Place, [http, https]: [u16; 2], backend: Option<
             proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme;",
         ),
     };
+    let large = match backend {
+        None => "root .; sendfile on;".to_owned(),
+        Some(_) => format!("{location} {NGINX_LARGE_BUFFERS}"),
+    };
     let config = format!(
-        "daemon off; pid nginx-{http}.pid; worker_processes {workers}; events {{ worker_connections 4096; }}
+        "daemon off; user root; pid nginx-{http}.pid; worker_processes {workers}; events {{ worker_connections 4096; }}
         http {{ access_log off; keepalive_requests 1000000000; {upstream}
             server {{ listen {http} reuseport; listen {https} ssl reuseport; ssl_protocols TLSv1.3;
-                ssl_certificate tls.pem; ssl_certificate_key tls.pem; location / {{ {location} }} }} }}"
+                ssl_certificate tls.pem; ssl_certificate_key tls.pem;
+                location / {{ {location} }} location = /large {{ {large} }} }} }}"
     );
     let (file, mut command) = (lab.path(&format!("nginx-{http}.conf")), place.command("nginx"));
     fs::write(&file, config)?;
@@ -139,8 +175,9 @@ fn start(lab: &Testbed, command: &mut Command, place: &Place, port: u16) -> Resu
 }
 
 /// Returns the requests per second. A failed request is an error.
-fn wrk(lab: &Testbed, url: &str) -> Result<f64> {
-    let report = output_of(lab.host(0).command("wrk").args(WRK).arg(url)).context("wrk has failed")?;
+fn wrk(lab: &Testbed, load: &Load, url: &str) -> Result<f64> {
+    let mut command = lab.host(0).command("wrk");
+    let report = output_of(command.args(WRK).args(load.wrk).arg(url)).context("wrk has failed")?;
     ensure!(
         !report.contains("Non-2xx") && !report.contains("Socket errors"),
         "{report}"
@@ -149,7 +186,7 @@ fn wrk(lab: &Testbed, url: &str) -> Result<f64> {
     Ok(rate.with_context(|| report.clone())?.trim().parse()?)
 }
 
-fn requests(lab: &Testbed, pod: &Place) -> Result<Vec<Figure>> {
+fn requests(lab: &Testbed, pod: &Place, load: &Load) -> Result<Vec<Figure>> {
     let backend = format!("{}:{}", pod.address, BACKEND[0]);
     let (_nginx, traefik) = (
         nginx(lab, &lab.host(0), NGINX, Some(&backend))?,
@@ -162,11 +199,12 @@ fn requests(lab: &Testbed, pod: &Place) -> Result<Vec<Figure>> {
         let mut samples: [Vec<f64>; 4] = Default::default();
         for _ in 0..ROUNDS {
             for ((address, ports), samples) in targets.iter().zip(&mut samples) {
-                samples.push(wrk(lab, &format!("{scheme}://{address}:{}/", ports[index]))?);
+                let url = format!("{scheme}://{address}:{}{}", ports[index], load.path);
+                samples.push(wrk(lab, load, &url)?);
             }
         }
         let [direct, own, nginx, traefik] = samples.map(|mut all| (!all.is_empty()).then(|| percentile(&mut all, 0.5)));
-        let case = format!("{scheme} requests on 64 connections, median of {ROUNDS}");
+        let case = format!("{scheme} {}, median of {ROUNDS}", load.title);
         figures.extend(
             [("nginx", nginx, nginx), ("Traefik", traefik, None)].map(|(peer, value, target)| Figure {
                 lower_is_better: false,
