@@ -1,4 +1,5 @@
 //! A replica with installed plugins, for the tests of this crate.
+mod idle;
 mod slots;
 
 use crate::{EventRecorder, PluginRegistry, modes};

@@ -50,6 +50,7 @@ impl SelectorIndex {
     fn candidates<'a>(&'a self, object: &'a Object) -> impl Iterator<Item = (&'a Key, &'a LabelSelector)> {
         let labels = object.metadata.labels.iter().map(Some).chain([None]);
         labels
+            .take_while(|_| !self.groups.is_empty())
             .filter_map(move |label| self.groups.get(&group(&object.metadata.namespace, label)))
             .flatten()
     }

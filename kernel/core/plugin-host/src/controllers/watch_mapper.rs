@@ -153,6 +153,10 @@ impl WatchMapper {
 
     /// Returns the owners that are of the controller's own resource.
     fn owners(&self, key: &Key, object: &Object, snapshot: &Snapshot) -> Vec<Key> {
+        if object.metadata.owner_references.is_empty() {
+            return Vec::new();
+        }
+
         let own = self.own().unwrap_or_default();
         let (kind, group, is_namespaced) = match (kinds::of_resource(own), snapshot.custom_kind(own)) {
             (Some(kind), _) => (kind.kind, None, kind.namespaced),
