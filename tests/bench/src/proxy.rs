@@ -31,7 +31,7 @@ const LARGE_BYTES: usize = 10_000_000;
 /// The requests of one case.
 struct Load {
     case: &'static str,
-    /// What the figures call them.
+    /// The name in the figures.
     title: &'static str,
     path: &'static str,
     wrk: [&'static str; 2],

@@ -7,7 +7,7 @@ use super::{
 use sampan_api::{Revision, rpc::EventType};
 use std::{collections::HashMap, sync::Arc};
 
-/// What the watches of a group lack up to a revision.
+/// The events that bring the watches of a group up to a revision.
 pub struct Difference {
     /// The revision before the first change.
     pub after: Revision,

@@ -24,7 +24,7 @@ pub(crate) struct Skeleton<'a> {
     states: Vec<State<'a>>,
 }
 
-/// What was taken out of a core module.
+/// The initial state of a core module, which its skeleton lacks.
 #[derive(Default)]
 struct State<'a> {
     /// Values of mutable globals, by their index among those that the module defines.

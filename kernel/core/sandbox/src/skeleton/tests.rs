@@ -5,7 +5,7 @@ use wasmtime::{
     component::{Component, Linker},
 };
 
-/// What an edit changes.
+/// The parts of a component that an edit changes.
 #[derive(Clone, Copy)]
 pub(crate) struct Version {
     pub pages: usize,
