@@ -5,7 +5,7 @@ use sampan_api::{ApiError, log_filter::LogFilter};
 use std::{
     collections::VecDeque,
     fs::{self, File},
-    io::{self, BufRead, BufReader, Read},
+    io::{self, BufRead, BufReader, Read, Seek, SeekFrom},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -16,6 +16,8 @@ use tokio::sync::mpsc;
 const MAX_LINE: u64 = 1 << 20;
 /// Size of a chunk that is read or sent at once, in bytes.
 const CHUNK_SIZE: usize = 128 << 10;
+/// Estimated size of a line in a file, in bytes.
+const USUAL_LINE: usize = 256;
 /// Polling interval of a log that is followed.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -61,29 +63,53 @@ impl Reader {
 
     /// Reads everything so far, from the oldest file on. Returns false if the receiver stopped.
     pub fn read_all(&mut self, sink: Sink<'_>) -> io::Result<bool> {
-        let mut last = self.wanted.tail.map(|tail| (tail, VecDeque::new()));
+        let mut files = Vec::from_iter(files(&self.path)?.into_iter().map(buffered));
         let mut out = Vec::new();
         let mut open = true;
-        let files = files(&self.path)?;
-        let count = files.len();
-        for (number, file) in files.into_iter().enumerate() {
-            let mut reader = buffered(file);
-            while open && self.read_line(&mut reader, &mut out)? {
-                match &mut last {
-                    Some(_) if out.is_empty() => {}
-                    Some((tail, lines)) => keep_last(lines, std::mem::take(&mut out), *tail),
-                    None => open = flush_if_full(&mut out, sink),
+        if let Some(tail) = self.wanted.tail {
+            for text in self.last_lines(&mut files, tail)? {
+                out.extend_from_slice(&text);
+                open = open && flush_if_full(&mut out, sink);
+            }
+        } else {
+            for reader in &mut files {
+                while open && self.read_line(reader, &mut out)? {
+                    open = flush_if_full(&mut out, sink);
                 }
             }
-            if number + 1 == count {
-                self.newest = Some(reader);
-            }
         }
-        for text in last.into_iter().flat_map(|(_, lines)| lines) {
-            out.extend_from_slice(&text);
-            open = open && flush_if_full(&mut out, sink);
-        }
+        self.newest = files.pop();
         Ok(open && flush(&mut out, sink))
+    }
+
+    /// Returns the last `tail` lines. It reads ever more of the log's end, until that has enough of them.
+    fn last_lines(&mut self, files: &mut [BufReader<File>], tail: usize) -> io::Result<VecDeque<Vec<u8>>> {
+        let mut bytes = tail.saturating_mul(USUAL_LINE).max(CHUNK_SIZE) as u64;
+        loop {
+            let first = seek_from_end(files, bytes)?;
+            self.partial.clear();
+            self.mid_line = false;
+
+            // The first line may lack its start, so one more is needed.
+            let mut lines = VecDeque::new();
+            let mut text = Vec::new();
+            for reader in &mut files[first.unwrap_or(0)..] {
+                while self.read_line(reader, &mut text)? {
+                    if !text.is_empty() {
+                        keep_last(&mut lines, std::mem::take(&mut text), tail.saturating_add(1));
+                    }
+                }
+            }
+
+            if lines.len() > tail {
+                lines.pop_front();
+                return Ok(lines);
+            }
+            if first.is_none() {
+                return Ok(lines);
+            }
+            bytes = bytes.saturating_mul(4);
+        }
     }
 
     /// Reads what was written since the last call. Returns false if the receiver stopped.
@@ -154,6 +180,21 @@ impl Reader {
         }
         Some(())
     }
+}
+
+/// Positions the files at the entries within the log's last `bytes`. Returns the index of the file in which these begin, or
+/// `None` if they are the whole log.
+fn seek_from_end(files: &mut [BufReader<File>], mut bytes: u64) -> io::Result<Option<usize>> {
+    for (at, reader) in files.iter_mut().enumerate().rev() {
+        let size = reader.get_ref().metadata()?.len();
+        reader.seek(SeekFrom::Start(size.saturating_sub(bytes)))?;
+        if size > bytes {
+            reader.skip_until(b'\n')?;
+            return Ok(Some(at));
+        }
+        bytes -= size;
+    }
+    Ok(None)
 }
 
 /// Keeps the last `tail` lines. A line may consist of several entries.
@@ -332,6 +373,24 @@ mod tests {
             "three\n\n"
         );
         assert_eq!(read(&dir.path().join("none.log"), LogOptions::default()), "");
+    }
+
+    #[test]
+    fn a_tail_has_whole_lines_and_reads_only_the_end() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("0.log");
+        let part = "x".repeat(CHUNK_SIZE / 8);
+        let long = line(1, "P", &part).repeat(9) + &line(1, "F", "end");
+        // A directory cannot be read, so a reader that starts at the oldest file fails.
+        fs::create_dir(dir.path().join("0.log.20260301-120000")).unwrap();
+        fs::write(dir.path().join("0.log.20260301-120001"), long.repeat(4)).unwrap();
+        fs::write(&path, line(2, "F", "last")).unwrap();
+
+        let wanted = LogOptions {
+            tail: Some(2),
+            ..LogOptions::default()
+        };
+        assert_eq!(read(&path, wanted), part.repeat(9) + "end\nlast\n");
     }
 
     #[test]
