@@ -4,7 +4,7 @@
 //! longer, so that the latency of slow plugins can be measured.
 use anyhow::{Context, Result, anyhow};
 use sampan_api::plugin::World;
-use sampan_sandbox::{CallError, Limits, Loaded, PluginEngine, scheduler::SchedulerPlugin};
+use sampan_sandbox::{CallError, Compiler, Limits, Loaded, PluginEngine, Precompiled, scheduler::SchedulerPlugin};
 use scheduler_harness::{
     Subject,
     types::{Changes, Explanation, Placement, Pod, PodGroup},
@@ -23,13 +23,26 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 fn setting(config: &str) -> Result<(Arc<PluginEngine>, Value, Limits)> {
     let config = serde_json::from_str(config).context("the plugin's config is not JSON")?;
     let worlds = [sampan_worlds::WORLDS, &[sampan_worlds::admission::CONTRACT]].concat();
-    let engine = PluginEngine::compiled_by(Default::default(), None, &worlds)
+    let engine = PluginEngine::compiled_by(Compiler::Here(precompiled()), None, &worlds)
         .map_err(|error| anyhow!("this machine cannot run Wasm: {error:#}"))?;
     let limits = Limits {
         deadline: CALL_TIMEOUT,
         ..Limits::default()
     };
     Ok((engine, config, limits))
+}
+
+/// Returns the machine code of the built-in plugins.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code)] // Wasmtime cannot check machine code.
+fn precompiled() -> Precompiled {
+    // SAFETY: the build script of `builtin` compiled the code with Wasmtime from these components, and it is constant.
+    unsafe { Precompiled::new(sampan_builtin::PRECOMPILED) }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn precompiled() -> Precompiled {
+    Precompiled::default()
 }
 
 /// Shows a spinner during a load: a component with an interpreter takes many seconds to compile.
