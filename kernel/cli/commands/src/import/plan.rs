@@ -270,8 +270,13 @@ impl ImportPlan {
     /// Returns the workloads with some pods, and their controllers, which would create them again. The function gets each
     /// workload and each pod of the source.
     pub fn workloads(&self, has_pods: impl Fn(&Item) -> bool) -> Vec<usize> {
+        self.with_controllers(self.select_workloads(has_pods))
+    }
+
+    /// As [`ImportPlan::workloads`], without the controllers.
+    pub fn select_workloads(&self, has_pods: impl Fn(&Item) -> bool) -> Vec<usize> {
         let is_old_revision = |item: &Item| item.kind() == "ReplicaSet" && item.fate == Fate::Derived;
-        self.with_controllers(self.select(|item| item.is_workload() && !is_old_revision(item) && has_pods(item)))
+        self.select(|item| item.is_workload() && !is_old_revision(item) && has_pods(item))
     }
 
     /// Returns some items with their controllers, and the controllers of those.

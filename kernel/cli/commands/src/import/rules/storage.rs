@@ -12,6 +12,7 @@ use sampan_api::views::{
     Volume,
 };
 use serde_json::json;
+use std::collections::HashMap;
 
 const LOCAL_PATH: &str = "rancher.io/local-path";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
@@ -38,11 +39,12 @@ pub fn apply(plan: &mut ImportPlan) {
     for at in plan.moving("StorageClass") {
         class(plan, at);
     }
+    let users = ClaimUsers::new(plan);
     for at in plan.moving("PersistentVolume") {
-        volume(plan, at);
+        volume(plan, at, &users);
     }
     for at in plan.moving("PersistentVolumeClaim") {
-        claim(plan, at);
+        claim(plan, at, &users);
     }
     for at in plan.select(|item| item.moves() && item.is_workload()) {
         missing_claims(plan, at);
@@ -76,7 +78,7 @@ fn class(plan: &mut ImportPlan, at: usize) {
     }
 }
 
-fn volume(plan: &mut ImportPlan, at: usize) {
+fn volume(plan: &mut ImportPlan, at: usize, users: &ClaimUsers) {
     let volume = &mut plan.items[at];
     let has_driver = PersistentVolumeSpec::new(volume.spec()).csi().json().is_object();
     if !volume.label(sampan_api::storage::NODE_LABEL).is_empty() && has_driver {
@@ -106,7 +108,7 @@ fn volume(plan: &mut ImportPlan, at: usize) {
     let paths = [spec.host_path().path(), spec.local().path()];
     let is_in_k3s = paths.iter().any(|path| path.starts_with("/var/lib/rancher/"));
 
-    require_host_path(plan, at);
+    require_host_path(plan, at, users);
     plan.translated(
         at,
         "The volume gets the reclaim policy Retain, and stays bound to its claim. Its files are not copied.",
@@ -123,7 +125,7 @@ fn volume(plan: &mut ImportPlan, at: usize) {
 }
 
 /// Keeps a node that lacks the hostPath of a volume from creating it empty.
-fn require_host_path(plan: &mut ImportPlan, at: usize) {
+fn require_host_path(plan: &mut ImportPlan, at: usize, users: &ClaimUsers) {
     let spec = PersistentVolumeSpec::new(plan.items[at].spec());
     let host_path = spec.host_path();
     let creates = host_path.json().is_object() && ["", "DirectoryOrCreate"].contains(&host_path.type_());
@@ -132,7 +134,7 @@ fn require_host_path(plan: &mut ImportPlan, at: usize) {
     }
 
     if plan.items[at].release().is_some() {
-        let users = users_of(plan, spec.claim_ref().namespace(), spec.claim_ref().name());
+        let users = users.of(plan, spec.claim_ref().namespace(), spec.claim_ref().name());
         let message = "A node that lacks the volume's hostPath would create it empty, and Helm owns that field.";
         plan.hold(at, &users, message, "Make sure that the files are on the node.");
     } else {
@@ -164,12 +166,37 @@ fn claims_of(workload: &Item) -> Vec<String> {
     names
 }
 
+/// The positions of workloads, by the namespace and name of each claim that they use.
+struct ClaimUsers(HashMap<(String, String), Vec<usize>>);
+
+impl ClaimUsers {
+    fn new(plan: &ImportPlan) -> Self {
+        let mut users: HashMap<_, Vec<usize>> = HashMap::new();
+        for at in plan.select_workloads(|_| true) {
+            let workload = &plan.items[at];
+            for claim in claims_of(workload) {
+                users
+                    .entry((workload.namespace().to_owned(), claim))
+                    .or_default()
+                    .push(at);
+            }
+        }
+        ClaimUsers(users)
+    }
+
+    /// As [`users_of`], without a scan.
+    fn of(&self, plan: &ImportPlan, namespace: &str, claim: &str) -> Vec<usize> {
+        let users = self.0.get(&(namespace.to_owned(), claim.to_owned()));
+        plan.with_controllers(users.into_iter().flatten().copied())
+    }
+}
+
 /// Returns the workloads that use a claim.
 pub fn users_of(plan: &ImportPlan, namespace: &str, claim: &str) -> Vec<usize> {
     plan.workloads(|workload| workload.namespace() == namespace && claims_of(workload).iter().any(|name| name == claim))
 }
 
-fn claim(plan: &mut ImportPlan, at: usize) {
+fn claim(plan: &mut ImportPlan, at: usize, users: &ClaimUsers) {
     let claim = &mut plan.items[at];
     claim.remove_where(ANNOTATIONS, |key| {
         key.starts_with("pv.kubernetes.io/")
@@ -184,7 +211,7 @@ fn claim(plan: &mut ImportPlan, at: usize) {
         return;
     }
 
-    let mut protected = users_of(plan, claim.metadata().namespace(), claim.metadata().name());
+    let mut protected = users.of(plan, claim.metadata().namespace(), claim.metadata().name());
     protected.push(at);
     let message = "No volume moves with this claim, so its workloads would start on an empty one.";
     plan.hold(at, &protected, message, "Export the PersistentVolumes too. Or create the claim with its files, by `sampan volume restore` or `sampan volume import`, and then accept.");
