@@ -2,8 +2,8 @@
 mod restore;
 
 use anyhow::{Context, Result, anyhow};
-use sampan_commands::{Binary, Step, snapshot_args::RestoreArgs};
-use sampan_daemon::{renewal, up};
+use sampan_commands::{Binary, Precompiled, Step, snapshot_args::RestoreArgs};
+use sampan_daemon::{compile, renewal, up};
 use sampan_session::contexts::Access;
 use sampan_tls::Request;
 use std::{
@@ -40,6 +40,10 @@ impl Binary for Linux {
     fn check_wasm(&self, bytes: &[u8]) -> Result<Option<String>> {
         let checked = sampan_wasm::check(bytes).map_err(|error| anyhow!("{error}"))?;
         Ok(checked.warning)
+    }
+
+    fn precompiled(&self) -> Precompiled {
+        compile::precompiled()
     }
 
     fn run_again_on_throwaway_cluster(&self, flag: &str) -> Result<ExitCode> {

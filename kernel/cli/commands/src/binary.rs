@@ -1,6 +1,7 @@
 //! The differences between the client and the Linux binary, which also has the code of servers and nodes.
 use crate::snapshot_args::RestoreArgs;
 use anyhow::Result;
+use sampan_authoring::plugin_test::Precompiled;
 use sampan_session::contexts::Access;
 use sampan_tls::Request;
 use std::{
@@ -35,6 +36,9 @@ pub trait Binary {
 
     /// Refuses Wasm that nodes cannot run, and may return a warning.
     fn check_wasm(&self, bytes: &[u8]) -> Result<Option<String>>;
+
+    /// Returns the machine code of the built-in plugins.
+    fn precompiled(&self) -> Precompiled;
 
     /// Runs this command line, with one more flag, in a process whose environment names a throwaway cluster without root.
     fn run_again_on_throwaway_cluster(&self, flag: &str) -> Result<ExitCode>;

@@ -311,7 +311,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         // Projects
         Command::New(args) => done(sampan_authoring::project::workload::run(&args)),
         Command::Dev(args) => commands::dev::run(args, global, binary).await,
-        Command::Plugin(args) => commands::plugin::run(args, global).await,
+        Command::Plugin(args) => commands::plugin::run(args, global, binary.precompiled()).await,
         Command::Image(args) => done(commands::image::run(args, global, binary).await),
 
         // The cluster

@@ -4,6 +4,7 @@ use crate::{
     snapshot_args::RestoreArgs,
 };
 use anyhow::{Result, bail};
+use sampan_authoring::plugin_test::Precompiled;
 use sampan_session::contexts::Access;
 use sampan_tls::Request;
 use std::path::{Path, PathBuf};
@@ -35,6 +36,11 @@ impl Binary for Client {
     /// The client has no WASI, so it leaves the check to the nodes.
     fn check_wasm(&self, _: &[u8]) -> Result<Option<String>> {
         Ok(None)
+    }
+
+    /// The client stays small without machine code.
+    fn precompiled(&self) -> Precompiled {
+        Precompiled::default()
     }
 
     fn run_again_on_throwaway_cluster(&self, _: &str) -> Result<std::process::ExitCode> {

@@ -26,3 +26,4 @@ mod time_limit;
 use sampan_session::{owner_pods, remote, targets};
 
 pub use binary::{Binary, Step};
+pub use sampan_authoring::plugin_test::Precompiled;

@@ -20,29 +20,16 @@ use std::{
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns an engine, the parsed config, and the limits, in which worlds differ only by their timeout.
-fn setting(config: &str) -> Result<(Arc<PluginEngine>, Value, Limits)> {
+fn setting(config: &str, precompiled: Precompiled) -> Result<(Arc<PluginEngine>, Value, Limits)> {
     let config = serde_json::from_str(config).context("the plugin's config is not JSON")?;
     let worlds = [sampan_worlds::WORLDS, &[sampan_worlds::admission::CONTRACT]].concat();
-    let engine = PluginEngine::compiled_by(Compiler::Here(precompiled()), None, &worlds)
+    let engine = PluginEngine::compiled_by(Compiler::Here(precompiled), None, &worlds)
         .map_err(|error| anyhow!("this machine cannot run Wasm: {error:#}"))?;
     let limits = Limits {
         deadline: CALL_TIMEOUT,
         ..Limits::default()
     };
     Ok((engine, config, limits))
-}
-
-/// Returns the machine code of the built-in plugins.
-#[cfg(target_os = "linux")]
-#[allow(unsafe_code)] // Wasmtime cannot check machine code.
-fn precompiled() -> Precompiled {
-    // SAFETY: the build script of `builtin` compiled the code with Wasmtime from these components, and it is constant.
-    unsafe { Precompiled::new(sampan_builtin::PRECOMPILED) }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn precompiled() -> Precompiled {
-    Precompiled::default()
 }
 
 /// Shows a spinner during a load: a component with an interpreter takes many seconds to compile.
@@ -59,12 +46,12 @@ pub struct Component {
 }
 
 impl Component {
-    /// Compiles a component.
+    /// Compiles a component, unless it is precompiled.
     ///
     /// # Errors
     /// If it is not a component, implements another world, or has imports.
-    pub fn load(bytes: &[u8], config: &str) -> Result<Self> {
-        let (engine, config, limits) = setting(config)?;
+    pub fn load(bytes: &[u8], config: &str, precompiled: Precompiled) -> Result<Self> {
+        let (engine, config, limits) = setting(config, precompiled)?;
         let loaded = compiling(|| engine.load(World::Scheduler, bytes, &config, limits))
             .context("not a valid scheduler plugin")?;
         Ok(Component { loaded })
@@ -75,7 +62,7 @@ impl Component {
     /// # Errors
     /// If it is not a component, implements no world, or has other imports.
     pub fn load_any(bytes: &[u8], config: &str) -> Result<(World, Self)> {
-        let (engine, config, limits) = setting(config)?;
+        let (engine, config, limits) = setting(config, Precompiled::default())?;
         let (world, loaded) = compiling(|| engine.load_any(bytes, &config, limits)).context("not a valid plugin")?;
         Ok((world, Component { loaded }))
     }

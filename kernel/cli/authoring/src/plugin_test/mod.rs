@@ -2,3 +2,5 @@
 mod harness;
 pub mod replay;
 pub mod test_command;
+
+pub use sampan_sandbox::Precompiled;

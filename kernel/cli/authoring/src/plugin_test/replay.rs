@@ -11,6 +11,7 @@ use sampan_manifests::json::pretty;
 use sampan_output::{Table, formats::Format};
 use sampan_printers::columns::{or_none, short_digest};
 use sampan_replay::{self as replay, Compared, Difference, Recording, Replayable, Scenario, SimulationResult};
+use sampan_sandbox::Precompiled;
 use serde_json::{Value, json};
 use std::{path::Path, process::ExitCode};
 
@@ -37,7 +38,7 @@ struct Replayed<'a> {
 ///
 /// # Errors
 /// If a file cannot be read, or a plugin fails.
-pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitCode> {
+pub fn run(args: &ReplayArgs, key_dir: Option<&Path>, precompiled: Precompiled) -> Result<ExitCode> {
     let source = replay::read(&args.from, &args.slot, key_dir)?;
     let recording = match &source {
         Replayable::Recording(recording) => Some(&**recording),
@@ -47,9 +48,10 @@ pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitC
         Replayable::Snapshot(_) => None,
     };
 
-    let mut policies = vec![policy(&args.policy, args.plugin_config.as_deref(), recording)?];
+    let load = |named, config| policy(named, config, recording, precompiled);
+    let mut policies = vec![load(args.policy.as_str(), args.plugin_config.as_deref())?];
     if let Some(other) = &args.against {
-        policies.push(policy(other, args.against_config.as_deref(), recording)?);
+        policies.push(load(other.as_str(), args.against_config.as_deref())?);
     }
 
     let [first, rest @ ..] = policies.as_mut_slice() else {
@@ -100,7 +102,12 @@ pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitC
 }
 
 /// Loads a plugin from a file, or a built-in one by name.
-fn policy(named: &str, config: Option<&str>, recording: Option<&Recording>) -> Result<Policy> {
+fn policy(
+    named: &str,
+    config: Option<&str>,
+    recording: Option<&Recording>,
+    precompiled: Precompiled,
+) -> Result<Policy> {
     let path = Path::new(named);
     let bytes = if BUILT_IN.contains(&named) && !path.exists() {
         sampan_builtin::component(sampan_builtin::PLUGINS, named)
@@ -121,7 +128,7 @@ fn policy(named: &str, config: Option<&str>, recording: Option<&Recording>) -> R
         (None, Some(recording)) if !recording.header.config.is_null() => recording.header.config.to_string(),
         (None, _) => "{}".to_owned(),
     };
-    let component = Component::load(&bytes, &config).with_context(|| named.to_owned())?;
+    let component = Component::load(&bytes, &config, precompiled).with_context(|| named.to_owned())?;
     Ok(Policy {
         name: component.name().to_owned(),
         digest,

@@ -11,7 +11,7 @@ use sampan_api::{
     rpc,
     views::{self, Event},
 };
-use sampan_authoring::component;
+use sampan_authoring::{component, plugin_test::Precompiled};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Global, Session, failure};
@@ -46,7 +46,9 @@ impl<'a> Plugin<'a> {
 
     /// Runs `sampan plugin` with these words.
     async fn command(&self, words: &[&str]) -> Result<()> {
-        plugin::run(arguments(words)?, self.global).await.map(drop)
+        plugin::run(arguments(words)?, self.global, Precompiled::default())
+            .await
+            .map(drop)
     }
 
     async fn deploy_version(&self, built: &Built) -> Result<()> {

@@ -29,7 +29,7 @@ use sampan_api::{
 use sampan_authoring::{
     args::{ReplayArgs, TestArgs},
     component,
-    plugin_test::{replay, test_command},
+    plugin_test::{Precompiled, replay, test_command},
     project,
 };
 use sampan_manifests::doc::Doc;
@@ -203,11 +203,11 @@ struct LoadArgs {
     output: Option<Format>,
 }
 
-pub async fn run(args: PluginArgs, global: &Global) -> Result<ExitCode> {
+pub async fn run(args: PluginArgs, global: &Global, precompiled: Precompiled) -> Result<ExitCode> {
     match args.verb {
         Verb::New(args) => project::run(&args)?,
         Verb::Test(args) => test_command::run(&args)?,
-        Verb::Replay(args) => return replay::run(&args, crate::snapshot_args::user_key_dir().as_deref()),
+        Verb::Replay(args) => return replay::run(&args, crate::snapshot_args::user_key_dir().as_deref(), precompiled),
         Verb::Record(args) => record::run(args, &global.session()?).await?,
         Verb::Push(args) => registry::push(args).await?,
         Verb::Activate { args, plan: true, .. } => {
