@@ -6,11 +6,10 @@ use crate::keys::{ENCRYPTED_LEVEL, disk::DiskKeys};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Selection, Write, views::MemberStatus};
 use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::features;
-use sampan_tasks::backoff::Backoff;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// Stands for the key of plain files.
@@ -18,8 +17,9 @@ const NO_KEY: &str = "none";
 
 const NO_CHECKPOINT: &str = "the server cannot write a checkpoint: free room on its disk, or see its log";
 
-/// Delays between two steps.
-const DELAYS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(3));
+/// Limits of the delay between two steps.
+const MIN_DELAY: Duration = Duration::from_millis(20);
+const MAX_DELAY: Duration = Duration::from_secs(3);
 
 /// Interval of the check that the key file still has the key.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -122,21 +122,22 @@ impl Encryption {
 
     /// Runs until the server closes.
     pub async fn keep(self: Arc<Self>, closing: CancellationToken) {
-        let mut delays = DELAYS;
+        let mut began = Instant::now();
         let keep = async {
             loop {
                 let state = self.replica.snapshot();
                 let stepped = self.step().await;
                 let stepped = stepped.inspect_err(|error| tracing::debug!(%error, "cannot report the encryption now"));
                 if stepped.unwrap_or(false) {
-                    delays.reset();
                     let resources = [peers::RESOURCE, features::RESOURCE];
                     tokio::select! {
                         () = self.replica.changed_since(state, &resources) => {}
                         () = self.until_key_is_lost() => {}
                     }
+                    began = Instant::now();
                 } else {
-                    tokio::time::sleep(delays.failed()).await;
+                    // A rewrite takes several checkpoints, so delays that double would outlast the work.
+                    tokio::time::sleep((began.elapsed() / 8).clamp(MIN_DELAY, MAX_DELAY)).await;
                 }
             }
         };
