@@ -28,18 +28,19 @@ pub fn wake(plan: &mut Plan, snapshot: &dyn Snapshot) {
 }
 
 /// Sets the addresses of an Ingress, unless another controller handles its class.
-pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot) {
+pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot, of_nodes: impl FnOnce() -> Vec<Value>) {
     if !is_ours(ingress, snapshot) {
         return;
     }
-    let wanted = of_service(snapshot).unwrap_or_else(|| of_nodes(snapshot));
+    let wanted = of_service(snapshot).unwrap_or_else(of_nodes);
     let known = IngressStatus::new(ingress.status()).load_balancer().ingress();
     if known.as_slice() != wanted {
         plan.patch_status(ingress, json!({"loadBalancer": {"ingress": wanted}}));
     }
 }
 
-fn of_service(snapshot: &dyn Snapshot) -> Option<Vec<Value>> {
+/// Returns the addresses of the Service for Ingresses, if it has some.
+pub fn of_service(snapshot: &dyn Snapshot) -> Option<Vec<Value>> {
     let service = snapshot.get(&service())?;
     let listed = ServiceStatus::new(service.status()).load_balancer().ingress();
     let mut listed = listed.as_slice().to_vec();
@@ -49,8 +50,8 @@ fn of_service(snapshot: &dyn Snapshot) -> Option<Vec<Value>> {
     (service.annotation(PROXY) == Some(PROXY_INGRESS) && !listed.is_empty()).then_some(listed)
 }
 
-fn of_nodes(snapshot: &dyn Snapshot) -> Vec<Value> {
-    let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.unschedulable", "status"]));
+/// Returns the addresses of the nodes that serve Ingresses.
+pub fn of_nodes(nodes: &[Object]) -> Vec<Value> {
     let is_closed = |node: &Object| {
         node.condition("NetworkDegraded")
             .is_some_and(|found| NodeCondition::new(found).reason() == "IngressUnavailable")

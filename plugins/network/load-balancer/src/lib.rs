@@ -12,6 +12,7 @@ mod cordons;
 mod foreign;
 mod holders;
 mod ingresses;
+mod node_changes;
 mod nodes;
 mod planned;
 mod pools;
@@ -40,6 +41,7 @@ pub struct LoadBalancer {
     pools: Vec<Pool>,
     /// Services without a `loadBalancerClass` are left to another controller.
     requires_class: bool,
+    node_changes: node_changes::NodeChanges,
     rewrites: rewrites::Rewrites,
     planned: planned::Planned<IpAddr>,
     planned_ports: planned::Planned<holders::Port>,
@@ -72,21 +74,23 @@ impl Controller for LoadBalancer {
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        if key.resource == "nodes" {
-            let balancers = snapshot.list(&load_balancers().only(&["kind"]));
+        if *key == node_changes::all_nodes() {
+            self.wake_for_nodes(&mut plan, snapshot);
+        } else if key.resource == "nodes" {
+            self.node_changes.invalidate();
             let refused = snapshot.get(key).map(|node| nodes::refused_by(&node, snapshot));
-            let services = balancers.into_iter().chain(refused.unwrap_or_default());
-            for service in BTreeSet::from_iter(services.map(|service| service.key)) {
+            for service in BTreeSet::from_iter(refused.into_iter().flatten().map(|service| service.key)) {
                 plan.requeue_after(&service, 0);
             }
-            ingresses::wake(&mut plan, snapshot);
+            plan.requeue_after(&node_changes::all_nodes(), 0);
         } else if key.resource == ingresses::CLASSES {
             ingresses::wake(&mut plan, snapshot);
         } else if key.resource == ingresses::RESOURCE {
             if let Some(ingress) = snapshot.get(key)
                 && !ingress.is_deleting()
             {
-                ingresses::ingress(&mut plan, &ingress, snapshot);
+                let of_nodes = || self.node_changes.ingress_addresses(snapshot);
+                ingresses::ingress(&mut plan, &ingress, snapshot, of_nodes);
             }
         } else if let Some(service) = snapshot.get(key) {
             if !service.is_deleting() {
@@ -109,6 +113,11 @@ impl LoadBalancer {
         holders::check_external(plan, service, snapshot);
 
         let is_load_balancer = spec(service).type_() == "LoadBalancer";
+        if is_load_balancer {
+            // The status may be written from a change of a node that is undone before the node's key is reconciled.
+            self.node_changes.refresh(snapshot);
+        }
+
         let is_foreign = is_load_balancer && self.is_foreign(service, snapshot);
         let needs_slices = is_foreign && service.annotation(PROXY).is_some();
         slices::reconcile(plan, service, needs_slices, snapshot);
@@ -204,6 +213,23 @@ impl LoadBalancer {
         if status != json!({}) {
             plan.patch_status(service, status);
             self.wake_waiting(plan, &service.key, snapshot);
+        }
+    }
+
+    /// Reconciles the Services and Ingresses that the changes of the nodes concern.
+    fn wake_for_nodes(&self, plan: &mut Plan, snapshot: &dyn Snapshot) {
+        let changes = self.node_changes.take(snapshot);
+
+        if changes.service_inputs || changes.cordoned {
+            for service in snapshot.list(&load_balancers().only(&["metadata", "spec", "status"])) {
+                if changes.service_inputs || self.pools_for(&service).is_empty() {
+                    plan.requeue_after(&service.key, 0);
+                }
+            }
+        }
+
+        if changes.ingress_addresses && ingresses::of_service(snapshot).is_none() {
+            ingresses::wake(plan, snapshot);
         }
     }
 
