@@ -8,8 +8,8 @@ use sampan_server::{
 };
 use std::{fs, io, path::Path};
 
-/// The directories that a start creates.
-const DIRECTORIES: [&str; 3] = ["node", "cache", "server"];
+/// The directories that a start or a Maintenance creates.
+const DIRECTORIES: [&str; 4] = ["node", "cache", "server", "maintenance"];
 
 /// The files that a restore needs, also of a snapshot that is elsewhere. A node has neither.
 const FOR_RESTORE: [&str; 2] = [KEY_FILE, REVOCATIONS_FILE];
@@ -90,7 +90,7 @@ mod tests {
             fs::write(&path, "").unwrap();
             path
         };
-        let ours = ["node/volumes/a", "bin/sampan-shim-1", "cache/x"].map(create);
+        let ours = ["node/volumes/a", "bin/sampan-shim-1", "cache/x", "maintenance/step"].map(create);
         let others = ["bin/ls", "notes"].map(create);
         purge(dir.path(), false).unwrap();
         assert!(ours.iter().all(|path| path.exists()), "no mark shows a data directory");
