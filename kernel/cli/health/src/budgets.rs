@@ -5,10 +5,8 @@ use super::{
     index::Index,
     inventory::Inventory,
 };
-use sampan_api::LabelSelector;
+use sampan_api::{LabelSelector, pod_model::eviction::BUDGETS};
 use std::collections::HashMap;
-
-pub const BUDGETS: &str = "poddisruptionbudgets.policy";
 
 /// Returns by its UID each budget's overlap with one whose name comes first, so that a pair is one problem.
 ///

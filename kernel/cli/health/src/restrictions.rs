@@ -1,13 +1,13 @@
 //! Finds stored restrictions that cannot work, by the rule with which the servers refuse new ones.
 use super::Problem;
-use sampan_api::views::Pod;
+use sampan_api::{pod_model::eviction::BUDGETS, views::Pod};
 use sampan_kinds::schema;
 use sampan_manifests::doc::Doc;
 
 /// The resources that are read only for this rule.
 pub const RESOURCES: &[&str] = &[
     "networkpolicies.networking.k8s.io",
-    "poddisruptionbudgets.policy",
+    BUDGETS,
     "clusterroles.rbac.authorization.k8s.io",
     "mutatingadmissionpolicies.admissionregistration.k8s.io",
     "mutatingadmissionpolicybindings.admissionregistration.k8s.io",

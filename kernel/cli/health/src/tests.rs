@@ -6,7 +6,7 @@ use super::{
     read::note_servers,
     report::Verdict,
 };
-use sampan_api::{kinds, rpc};
+use sampan_api::{kinds, pod_model::eviction::BUDGETS, rpc};
 use sampan_manifests::doc::Doc;
 use serde_json::{Value, json};
 
@@ -516,7 +516,7 @@ fn budgets_that_select_the_same_pods_are_one_problem() {
         for (name, selector) in ["a", "b"].into_iter().zip(selectors) {
             let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
                 "metadata": {"name": name, "uid": name}, "spec": {"selector": selector}});
-            let budgets = inventory.lists.get_mut(super::budgets::BUDGETS).unwrap();
+            let budgets = inventory.lists.get_mut(BUDGETS).unwrap();
             budgets.insert(Facts::of(&Doc::new(budget).unwrap()));
         }
         let report = Report::of(&inventory, &Scope::default());
