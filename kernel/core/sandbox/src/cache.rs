@@ -134,7 +134,7 @@ impl Cache {
         if let Some(dir) = &self.dir
             && let Some(path) = path_of(engine, digest, dir)
         {
-            match store(dir, &path, code, self.most, Fsync::FileAndDirectory) {
+            match store_runnable(dir, &path, code, self.most) {
                 Ok(()) => {
                     if let Some(code) = self.cached(engine, digest) {
                         return Ok(code);
@@ -193,6 +193,17 @@ fn trusted(_: &Path) -> bool {
 /// Makes the names of temporary files unique within this process.
 static ASIDE: AtomicU64 = AtomicU64::new(0);
 
+/// Stores code that can run. On a full disk the skeletons make room for it, since a runner would otherwise have to compile it.
+fn store_runnable(dir: &Path, path: &Path, code: &mut (impl Read + Seek), most: u64) -> io::Result<()> {
+    match store(dir, path, code, most, Fsync::FileAndDirectory) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            remove_skeletons(dir);
+            store(dir, path, code, most, Fsync::FileAndDirectory)
+        }
+        stored => stored,
+    }
+}
+
 fn store(dir: &Path, path: &Path, code: &mut (impl Read + Seek), most: u64, fsync: Fsync) -> io::Result<()> {
     sampan_atomic_file::private_dir(dir)?;
     if !trusted(dir) {
@@ -238,6 +249,18 @@ fn remove_abandoned(dir: &Path) {
         if path.extension().is_some_and(|extension| extension == ASIDE_EXTENSION)
             && !path.is_symlink()
             && File::open(&path).is_ok_and(|file| file.try_lock().is_ok())
+        {
+            let _ = fs::remove_file(&path);
+        }
+    }
+}
+
+fn remove_skeletons(dir: &Path) {
+    let Ok(entries) = fs::read_dir(dir) else { return };
+    for path in entries.flatten().map(|entry| entry.path()) {
+        if path
+            .extension()
+            .is_some_and(|extension| extension == SKELETON_EXTENSION)
         {
             let _ = fs::remove_file(&path);
         }

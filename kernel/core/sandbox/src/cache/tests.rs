@@ -211,3 +211,40 @@ fn a_component_whose_skeleton_is_invalid_is_compiled_whole() {
     assert_eq!(run(dir.path(), &wasm, "a", true), Some(expected(&wasm)));
     assert_eq!(files(dir.path()).len(), 1);
 }
+
+/// Code whose first copies fail after a few bytes, as on a full disk.
+struct FullDisk {
+    code: io::Cursor<Vec<u8>>,
+    failures: u32,
+}
+
+impl Read for FullDisk {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.failures > 0 && self.code.position() > 0 {
+            self.failures -= 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.code.by_ref().take(100).read(buffer)
+    }
+}
+
+impl Seek for FullDisk {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.code.seek(position)
+    }
+}
+
+#[test]
+fn a_full_disk_costs_the_skeletons_and_leaves_no_torn_entry() {
+    let engine = Engine::default();
+    for (failures, fits) in [(1, true), (2, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("a").with_extension(SKELETON_EXTENSION), "code").unwrap();
+        let code = io::Cursor::new(engine.precompile_component(EMPTY).unwrap());
+
+        let kept = cache(dir.path()).keep::<Component>(&engine, &digest_of(EMPTY), &mut FullDisk { code, failures });
+        kept.map(drop).unwrap();
+        assert_eq!(is_kept(&engine, dir.path()), fits);
+        assert_eq!(files(dir.path()).len(), usize::from(fits));
+    }
+}
