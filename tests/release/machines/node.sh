@@ -36,7 +36,7 @@ case_deleted_node() {
     as_node
     in_pod store 'echo kept >/data/log'
     remove node guest
-    await guest 'journalctl -u sampan | grep -i "node.*deleted"'
+    await guest 'journalctl -u sampan | grep "node .guest. was deleted"'
     await prints '' sampan get pod store --ignore-not-found
     expect_none "nodes while the agent runs" sampan get nodes -o name
     show "sampan install --join $(sampan status -o 'jsonpath={.server}' | sed 's|https://||') --token $(sampan token create) --rejoin"

@@ -178,7 +178,7 @@ case_uninstall() {
     expect_none "directories" guest 'find /etc /var/lib -maxdepth 1 -name sampan'
 }
 
-# The released version has no package, so it runs under a unit like those that people wrote for it.
+# The released binary runs under a unit that somebody wrote by hand, which `install` replaces.
 case_released() {
     without_cluster
     local before

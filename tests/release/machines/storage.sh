@@ -40,7 +40,9 @@ END
     expect "mount" "$(in_pod files 'grep " /data " /proc/mounts' | grep -o 'nfs4 .*vers=[^,]*')" 'nfs4 *vers=4.1'
     expect "on the server" "$(guest 'cat /srv/volumes/pvc-*/file')" kept
     remove_claim files
-    expect_none "on the server after the deletion" guest 'ls /srv/volumes'
+    expect "on the server after the deletion" "$(guest 'cd /srv/volumes; ls; cat deleted_*/files/file')" $'deleted_+([0-9a-f-])\nkept'
+    sampan volume erase files --yes >/dev/null
+    expect_none "on the server after the erasure" guest 'ls /srv/volumes'
     nfs_volumes
     guest 'systemctl stop nfs-server'
 }
@@ -72,7 +74,10 @@ END
     run_pod squashed "$mount" \
         'securityContext: {runAsUser: 1001, fsGroup: 1001}, volumes: [{name: data, persistentVolumeClaim: {claimName: squashed}}]'
     expect "with fsGroup" "$(in_pod squashed 'touch /data/file && echo written')" written
-    remove pod/{export,old,inline,squashed} pvc/{export,old,squashed} pv/{export,old}
+    remove pod/{export,old,inline} pvc/{export,old} pv/{export,old}
+    remove_claim squashed
+    # Otherwise the node would keep mounting the share during the later cases, when its server is stopped.
+    sampan volume erase squashed --yes >/dev/null
     expect "on the server after the pods" "$(guest 'cat /srv/export/file')" kept
     await prints '' guest 'ls /var/lib/sampan/node/nfs'
 }
