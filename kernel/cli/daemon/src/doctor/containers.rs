@@ -114,7 +114,7 @@ pub fn seccomp() -> Finding {
     } else {
         Finding::fail(
             "seccomp",
-            "not in this kernel: only unconfined containers start, and only built-in plugins load",
+            "not in this kernel: only unconfined containers start",
             "use a kernel with CONFIG_SECCOMP_FILTER",
         )
     }

@@ -105,11 +105,7 @@ fn compile(purpose: Purpose, wasm: &[u8]) -> Result<Vec<u8>, Failure> {
     // The first compilation starts the compiler's threads, which a confined process cannot do.
     let started = engine.precompile_module(EMPTY_MODULE);
     started.map_err(|error| Failure::Broken(format!("{error:#}")))?;
-    confine().map_err(|error| {
-        Failure::Broken(format!(
-            "cannot restrict its system calls ({error}): use a kernel with CONFIG_SECCOMP_FILTER"
-        ))
-    })?;
+    confine().map_err(|error| Failure::Broken(format!("cannot restrict its system calls: {error}")))?;
 
     let is_module = wasm.starts_with(EMPTY_MODULE);
     let code = if is_module {
