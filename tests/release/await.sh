@@ -1,6 +1,5 @@
 # shellcheck shell=bash
-# Failures and waits of `tests/release/upgrade` and `tests/release/machines/run`. The script sets `dir`, and `await_timeout` and `await_interval` in
-# seconds.
+# Failures and waits of the scripts in `tests/release`. The script sets `dir`, and `await_timeout` and `await_interval` in seconds.
 
 fail() { echo "FAILED: $*" >&2 && exit 1; }
 
