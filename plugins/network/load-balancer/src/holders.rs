@@ -135,13 +135,19 @@ pub fn check(
         }
     }
 
-    let why = why.or_else(|| of_ingress(&new, nodes, snapshot));
+    let why = why.or_else(|| of_ingress(plan, service, &new, nodes, snapshot));
     (held, why.map(|why| format!("{why}: {INSTEAD}")))
 }
 
 /// Returns a message if the ingress of any node holds one of these ports. A node that is not ready keeps its ports while
 /// there is an Ingress.
-fn of_ingress(wanted: &BTreeSet<Port>, nodes: &[Object], snapshot: &dyn Snapshot) -> Option<String> {
+fn of_ingress(
+    plan: &mut Plan,
+    service: &Object,
+    wanted: &BTreeSet<Port>,
+    nodes: &[Object],
+    snapshot: &dyn Snapshot,
+) -> Option<String> {
     let is_reachable = |node: &&Object| {
         [false, true]
             .iter()
@@ -160,7 +166,13 @@ fn of_ingress(wanted: &BTreeSet<Port>, nodes: &[Object], snapshot: &dyn Snapshot
     let is_ready = |node: &Object| node.has_condition("Ready", "True");
     let (node, number) = listed.min_by_key(|(node, _)| !is_ready(node))?;
     let message = format!("port {number}/TCP of node {} is used by its ingress", node.name());
-    (is_ready(node) || ingresses::is_any_served(snapshot)).then_some(message)
+    if is_ready(node) {
+        return Some(message);
+    }
+    ingresses::is_any_served(snapshot).then(|| {
+        plan.requeue_after(&service.key, RETRY_MS);
+        message
+    })
 }
 
 /// Emits an event if another Service has a port at one of a Service's `externalIPs`, by the order of the plugin `service`.

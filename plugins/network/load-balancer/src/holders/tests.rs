@@ -92,3 +92,13 @@ fn external_addresses_and_node_ports_hold_ports_too() {
         "80/TCP of 192.0.2.1 is that of the Service default/first",
     );
 }
+
+#[test]
+fn a_service_retries_the_port_of_an_absent_node_which_the_last_ingress_releases() {
+    let ingress =
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "i", "namespace": "a"}});
+    let state = FakeSnapshot::from_json(&json!([service("late", 1, 80), node(1, false, true), ingress]));
+    let key = Key::new("services", "default", "late");
+    let plan = LoadBalancer::default().reconcile(&key, &state, 0).unwrap();
+    assert_eq!(plan.wake_ups, [(key, super::RETRY_MS)]);
+}
