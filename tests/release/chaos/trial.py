@@ -90,9 +90,11 @@ class Trial:
                 # Without an answer it is not green either.
                 with contextlib.suppress(Violation):
                     verdict, _ = await health.status(self.cluster)
-                    # The answer takes a second while a server is away, and the path may recover meanwhile.
-                    names = [route.name for route in failing if route.has_failed_for(REPORT)]
-                    if verdict == "healthy" and names:
+                    if verdict != "healthy":
+                        continue
+                    # The cluster may just have recovered, which a path shows only when its waiting request is answered.
+                    await asyncio.sleep(PROPAGATION)
+                    if names := [route.name for route in failing if route.has_failed_for(REPORT)]:
                         self.violations.append(f"status is healthy, although {names[0]} has failed for {REPORT} s")
                         return
 
