@@ -46,6 +46,7 @@ class Trial:
         self.restarted: list[Pod] = []
         # The victim's condition Ready may change.
         self.victim_away = False
+        self.is_recovering = False
         self.begun = now()
 
     def allow(self, routes: Selector, seconds: float = math.inf) -> Allowance:
@@ -90,11 +91,12 @@ class Trial:
                 # Without an answer it is not green either.
                 with contextlib.suppress(Violation):
                     verdict, _ = await health.status(self.cluster)
-                    if verdict != "healthy":
-                        continue
-                    # The cluster may just have recovered, which a path shows only when its waiting request is answered.
-                    await asyncio.sleep(PROPAGATION)
-                    if names := [route.name for route in failing if route.has_failed_for(REPORT)]:
+                    if self.is_recovering:
+                        # A path shows its recovery only when its waiting request is answered.
+                        await asyncio.sleep(PROPAGATION)
+                    # The answer takes a second while a server is away, and the path may recover meanwhile.
+                    names = [route.name for route in failing if route.has_failed_for(REPORT)]
+                    if verdict == "healthy" and names:
                         self.violations.append(f"status is healthy, although {names[0]} has failed for {REPORT} s")
                         return
 
@@ -126,6 +128,7 @@ class Trial:
             return state.problems() + [f"{pod.name} has not started again" for pod in state.pods if pod.run in old]
 
         self.cluster.note("the fault has ended")
+        self.is_recovering = True
         after = await health.wait_for(self.cluster, "nodes and pods are ready", missing, self.cluster.timeout)
         self.cluster.note("nodes and pods are ready")
         for allowance in self.allowances:
