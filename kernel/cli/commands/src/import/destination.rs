@@ -10,7 +10,7 @@ mod write;
 use super::{
     item::{Fate, Item, Mode, Outcome},
     plan::{ImportPlan, Options, Section},
-    rules,
+    rules::{self, ClaimUsers},
 };
 use anyhow::{Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -54,6 +54,7 @@ pub struct Destination {
 struct Run<'a> {
     session: &'a Session,
     plan: &'a mut ImportPlan,
+    claim_users: ClaimUsers,
     overwrites: bool,
     /// The uids in the new cluster, by the positions of the items.
     uids: HashMap<usize, String>,
@@ -124,6 +125,7 @@ impl Destination {
         let total = stages.values().map(Vec::len).sum::<usize>();
         let mut run = Run {
             session: &self.session,
+            claim_users: ClaimUsers::new(plan),
             plan,
             overwrites,
             uids: HashMap::new(),
@@ -268,7 +270,7 @@ impl Run<'_> {
             self.plan.note(Section::Failed, at, &refusal, "");
         }
         if matches!(outcome, Outcome::Failed | Outcome::Differs) {
-            rules::not_copied(self.plan, at, outcome);
+            rules::not_copied(self.plan, at, outcome, &self.claim_users);
         }
     }
 

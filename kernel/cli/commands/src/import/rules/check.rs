@@ -2,7 +2,7 @@
 use super::{
     clean::defined_kind,
     ingress::{hold_hosts, hosts_of},
-    storage::users_of,
+    storage::ClaimUsers,
 };
 use crate::import::{
     item::{Fate, Item, Mode, Outcome},
@@ -20,6 +20,7 @@ pub fn apply(plan: &mut ImportPlan) {
         defined.map(|definition| defined_kind(&definition.object).map(str::to_owned)),
     );
 
+    let users = ClaimUsers::new(plan);
     for at in plan.select(|item| item.moves() && item.mode != Mode::Patch) {
         let item = &plan.items[at];
         if item.is_custom() {
@@ -39,7 +40,7 @@ pub fn apply(plan: &mut ImportPlan) {
                 warnings.iter().for_each(|warning| note_warning(plan, at, warning));
             }
             Err(error) => {
-                refuse(plan, at, &format!("Sampan refuses it: {error}"));
+                refuse(plan, at, &format!("Sampan refuses it: {error}"), &users);
             }
         }
     }
@@ -60,7 +61,7 @@ pub fn apply(plan: &mut ImportPlan) {
 }
 
 /// Leaves an invalid object out, and closes what it would have restricted.
-fn refuse(plan: &mut ImportPlan, at: usize, message: &str) {
+fn refuse(plan: &mut ImportPlan, at: usize, message: &str, users: &ClaimUsers) {
     let next = "Correct it in the source or in the export.";
     plan.fails(at, message, next);
     plan.items[at].fate = Fate::Refused;
@@ -70,7 +71,7 @@ fn refuse(plan: &mut ImportPlan, at: usize, message: &str) {
         let message = "This restriction is invalid in Sampan.";
         plan.hold_pods(&cause, &plan.namespace_below(at), message, next);
     } else {
-        not_copied(plan, at, Outcome::Failed);
+        not_copied(plan, at, Outcome::Failed, users);
     }
 }
 
@@ -99,10 +100,10 @@ pub fn note_warning(plan: &mut ImportPlan, at: usize, warning: &str) {
 }
 
 /// Draws the consequences if an object is refused, or if the cluster has another one under its name.
-pub fn not_copied(plan: &mut ImportPlan, at: usize, outcome: Outcome) {
+pub fn not_copied(plan: &mut ImportPlan, at: usize, outcome: Outcome, users: &ClaimUsers) {
     let item = &plan.items[at];
     let differs = outcome == Outcome::Differs;
-    let claim = |claim: &Item| users_of(plan, claim.namespace(), claim.name());
+    let claim = |claim: &Item| users.of(plan, claim.namespace(), claim.name());
     let (protected, message) = match item.kind() {
         "PersistentVolumeClaim" if differs => {
             (claim(item), "The cluster has a claim of this name with another volume.")
@@ -110,8 +111,8 @@ pub fn not_copied(plan: &mut ImportPlan, at: usize, outcome: Outcome) {
         "PersistentVolumeClaim" => (claim(item), "The claim has not been copied."),
         "PersistentVolume" => {
             let claim = PersistentVolumeSpec::new(item.spec()).claim_ref();
-            let users = users_of(plan, claim.namespace(), claim.name());
-            (users, "The cluster does not have this volume as the source has it.")
+            let workloads = users.of(plan, claim.namespace(), claim.name());
+            (workloads, "The cluster does not have this volume as the source has it.")
         }
         "Ingress" if !differs => {
             let cause = item.id.clone();

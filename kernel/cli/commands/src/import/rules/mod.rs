@@ -23,6 +23,7 @@ mod versions;
 pub use check::{not_copied, note_warning};
 pub use nodes::check_nodes;
 pub use ranges::service_addresses;
+pub use storage::ClaimUsers;
 
 use super::plan::{ImportPlan, Options};
 use anyhow::{Result, bail};

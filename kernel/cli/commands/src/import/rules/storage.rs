@@ -167,10 +167,10 @@ fn claims_of(workload: &Item) -> Vec<String> {
 }
 
 /// The positions of workloads, by the namespace and name of each claim that they use.
-struct ClaimUsers(HashMap<(String, String), Vec<usize>>);
+pub struct ClaimUsers(HashMap<(String, String), Vec<usize>>);
 
 impl ClaimUsers {
-    fn new(plan: &ImportPlan) -> Self {
+    pub fn new(plan: &ImportPlan) -> Self {
         let mut users: HashMap<_, Vec<usize>> = HashMap::new();
         for at in plan.select_workloads(|_| true) {
             let workload = &plan.items[at];
@@ -184,16 +184,11 @@ impl ClaimUsers {
         ClaimUsers(users)
     }
 
-    /// As [`users_of`], without a scan.
-    fn of(&self, plan: &ImportPlan, namespace: &str, claim: &str) -> Vec<usize> {
+    /// Returns the workloads that use a claim, and their controllers.
+    pub fn of(&self, plan: &ImportPlan, namespace: &str, claim: &str) -> Vec<usize> {
         let users = self.0.get(&(namespace.to_owned(), claim.to_owned()));
         plan.with_controllers(users.into_iter().flatten().copied())
     }
-}
-
-/// Returns the workloads that use a claim.
-pub fn users_of(plan: &ImportPlan, namespace: &str, claim: &str) -> Vec<usize> {
-    plan.workloads(|workload| workload.namespace() == namespace && claims_of(workload).iter().any(|name| name == claim))
 }
 
 fn claim(plan: &mut ImportPlan, at: usize, users: &ClaimUsers) {
