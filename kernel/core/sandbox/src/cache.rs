@@ -244,27 +244,28 @@ fn sweep(dir: &Path) {
 
 /// Removes temporary files that nobody has locked: a lock ends with its process.
 fn remove_abandoned(dir: &Path) {
-    let Ok(entries) = fs::read_dir(dir) else { return };
-    for path in entries.flatten().map(|entry| entry.path()) {
-        if path.extension().is_some_and(|extension| extension == ASIDE_EXTENSION)
-            && !path.is_symlink()
-            && File::open(&path).is_ok_and(|file| file.try_lock().is_ok())
-        {
+    for path in files_with_extension(dir, ASIDE_EXTENSION) {
+        if !path.is_symlink() && File::open(&path).is_ok_and(|file| file.try_lock().is_ok()) {
             let _ = fs::remove_file(&path);
         }
     }
 }
 
 fn remove_skeletons(dir: &Path) {
-    let Ok(entries) = fs::read_dir(dir) else { return };
-    for path in entries.flatten().map(|entry| entry.path()) {
-        if path
-            .extension()
-            .is_some_and(|extension| extension == SKELETON_EXTENSION)
-        {
-            let _ = fs::remove_file(&path);
-        }
+    for path in files_with_extension(dir, SKELETON_EXTENSION) {
+        let _ = fs::remove_file(path);
     }
+}
+
+/// Lists the files of a directory that have an extension. A directory that cannot be read has none.
+fn files_with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(dir) else {
+        return Vec::new();
+    };
+    let paths = entries.flatten().map(|entry| entry.path());
+    paths
+        .filter(|path| path.extension().is_some_and(|found| found == extension))
+        .collect()
 }
 
 /// Removes the least recently used entries until the rest fit into `most` bytes. Existing mappings stay valid.
