@@ -248,7 +248,7 @@ async fn print_ended(pod: &Doc, container: &str, session: &Session) -> Result<En
         follow: true,
         ..rpc::LogsRequest::default()
     };
-    let mut log = session.once(session.runtime().logs(request)).await?;
+    let mut log = session.once(sampan_relay::logs(session.channel(), request)).await?;
     while let Some(chunk) = log.message().await.map_err(|status| session.error(status))? {
         std::io::stdout().write_all(&chunk.data)?;
     }
