@@ -11,7 +11,7 @@ use sampan_manifests::{doc::Doc, manifest::MAX_BYTES};
 use sampan_output::terminal;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
-use std::io::Read;
+use std::{collections::HashSet, io::Read};
 
 const EXAMPLES: &str = "Examples:
   sampan set env deploy/web MODE=fast DEBUG-          # sets MODE, removes DEBUG
@@ -138,9 +138,8 @@ impl EnvSource {
             bail!("{} has no key \"{missing}\"", source.full_name());
         }
 
-        let keys = data
-            .keys()
-            .filter(|key| self.keys.is_empty() || self.keys.iter().any(|wanted| wanted == key));
+        let wanted: HashSet<&str> = self.keys.iter().map(String::as_str).collect();
+        let keys = data.keys().filter(|key| wanted.is_empty() || wanted.contains(*key));
         let variable = |key: &str| {
             let value = json!({reference: {"name": source.name(), "key": key}});
             json!({"name": variable_name(key), "valueFrom": value})

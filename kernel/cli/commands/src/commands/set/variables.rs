@@ -2,14 +2,14 @@
 use anyhow::{Result, bail};
 use sampan_api::views::EnvVar;
 use serde_json::{Map, Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// Changes of the environment.
 #[derive(Debug, Default)]
 pub struct Changes {
     /// Items of `env`, as in a manifest.
     pub set: Vec<Value>,
-    pub remove: Vec<String>,
+    pub remove: BTreeSet<String>,
 }
 
 impl Changes {
@@ -24,7 +24,9 @@ impl Changes {
                 (Some((name, value)), _) if !name.is_empty() => {
                     changes.set.push(json!({"name": name, "value": value}));
                 }
-                (None, Some(name)) if !name.is_empty() => changes.remove.push(name.to_owned()),
+                (None, Some(name)) if !name.is_empty() => {
+                    changes.remove.insert(name.to_owned());
+                }
                 _ => bail!("cannot read \"{word}\": expected KEY=VALUE to set or KEY- to remove"),
             }
         }
@@ -85,8 +87,8 @@ fn name_of(variable: &Value) -> &str {
 }
 
 /// Reports whether a variable has one of these names.
-fn has_name(variable: &Value, names: &[String]) -> bool {
-    names.iter().any(|name| name_of(variable) == name)
+fn has_name(variable: &Value, names: &BTreeSet<String>) -> bool {
+    names.contains(name_of(variable))
 }
 
 /// Returns the merge patch that turns one value into another.
