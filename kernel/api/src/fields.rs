@@ -65,13 +65,14 @@ impl Fields {
 
     /// Creates fields from a list in any order. Of duplicate names the last one counts. Untrusted input may have many,
     /// so this must not be quadratic.
-    pub fn gathered(mut all: Vec<(String, impl Into<Arc<RawValue>>)>) -> Self {
-        all.sort_by(|(a, _), (b, _)| a.cmp(b));
+    pub fn gathered(mut all: Vec<(impl AsRef<str>, impl Into<Arc<RawValue>>)>) -> Self {
+        all.sort_by(|(a, _), (b, _)| a.as_ref().cmp(b.as_ref()));
         let mut fields: Vec<(Cow<'static, str>, Arc<RawValue>)> = Vec::with_capacity(all.len());
         for (name, value) in all {
+            let name: &str = name.as_ref();
             match fields.last_mut().filter(|(last, _)| **last == *name) {
                 Some(last) => last.1 = value.into(),
-                None => fields.push((shared(&name), value.into())),
+                None => fields.push((shared(name), value.into())),
             }
         }
         Fields(fields)

@@ -1,12 +1,20 @@
 //! Reads JSON by its value, whatever its spelling: white space, escapes, the order of keys, and repeated keys, of which the last
 //! one counts.
-use serde::de::{DeserializeOwned, Error as _};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, Error as _},
+};
 use serde_json::{Error, Value, value::RawValue};
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 /// The crate `serde_json` replaces an object with this key by the JSON in its string, without a limit of depth. Different readers
 /// would then get different values from the same text.
 const RESERVED_KEY: &str = "$serde_json::private::RawValue";
+
+/// A string that is borrowed from the input if possible. A plain `Cow` is always deserialised as a copy.
+#[derive(Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Text<'a>(#[serde(borrow)] pub Cow<'a, str>);
 
 /// Reads a value that has no [view](crate::views), such as a field of a custom resource. One that is absent, or has another
 /// type, reads as empty.

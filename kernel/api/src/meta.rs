@@ -194,6 +194,7 @@ fn is_zero_i64(value: &i64) -> bool {
 mod revision_text {
     //! Serialises a revision as a string, as Kubernetes does.
     use super::Revision;
+    use crate::json::Text;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
     pub fn serialize<S: Serializer>(value: &Revision, serializer: S) -> Result<S::Ok, S::Error> {
@@ -201,7 +202,8 @@ mod revision_text {
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Revision, D::Error> {
-        match Option::<String>::deserialize(deserializer)?.as_deref() {
+        let text = Option::<Text<'de>>::deserialize(deserializer)?.map(|text| text.0);
+        match text.as_deref() {
             None | Some("") => Ok(0),
             Some(text) => text
                 .parse()

@@ -1,12 +1,12 @@
 //! An object with parsed metadata. All other fields stay JSON.
-use crate::{ApiError, Cause, Fields, Key, KindInfo, MAX_OBJECT_BYTES, Meta, Reason, decode, kinds};
+use crate::{ApiError, Cause, Fields, Key, KindInfo, MAX_OBJECT_BYTES, Meta, Reason, decode, json::Text, kinds};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeOwned, MapAccess, Visitor},
     ser::SerializeMap,
 };
 use serde_json::value::RawValue;
-use std::{collections::BTreeMap, fmt};
+use std::{borrow::Cow, collections::BTreeMap, fmt};
 
 /// The weight of an object without labels, annotations, managers and fields.
 const EMPTY_WEIGHT: usize = 344;
@@ -58,7 +58,9 @@ impl Object {
     /// As [`Object::from_json`].
     pub fn from_stored(json: &[u8]) -> Result<Self, ApiError> {
         check_size(json)?;
-        serde_json::from_slice(json).map_err(malformed)
+        // One check of the whole text costs less than one for each string.
+        let text = std::str::from_utf8(json).map_err(malformed)?;
+        serde_json::from_str(text).map_err(malformed)
     }
 
     /// Reads apiVersion, kind, namespace and name, and skips the rest. That suffices to authorize a write.
@@ -290,9 +292,9 @@ impl<'de> Deserialize<'de> for Object {
             }
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Object, A::Error> {
                 let mut object = Object::default();
-                let mut fields: Vec<(String, Box<RawValue>)> = Vec::new();
-                while let Some(name) = map.next_key::<String>()? {
-                    match name.as_str() {
+                let mut fields: Vec<(Cow<'de, str>, Box<RawValue>)> = Vec::new();
+                while let Some(Text(name)) = map.next_key::<Text<'de>>()? {
+                    match &*name {
                         "apiVersion" => object.api_version = map.next_value()?,
                         "kind" => object.kind = map.next_value()?,
                         "metadata" => object.metadata = map.next_value::<Option<Meta>>()?.unwrap_or_default(),
@@ -326,6 +328,16 @@ mod tests {
                 .unwrap()
                 .ends_with(r#""status":{"phase":"Running"}}"#)
         );
+    }
+
+    #[test]
+    fn names_revisions_and_times_may_have_escapes() {
+        let plain = br#"{"metadata":{"resourceVersion":"7","creationTimestamp":"2026-03-01T12:00:00Z"},"spec":1}"#;
+        let escaped = br#"{"m\u0065tadata":{"resourceVersion":"\u0037",
+            "creationTimestamp":"2026-03-01T12:00:00\u005a"},"sp\u0065c":1}"#;
+        let expected = Object::from_stored(plain).unwrap();
+        assert_eq!(Object::from_stored(escaped).unwrap(), expected);
+        assert_eq!(Object::from_json(escaped).unwrap(), expected);
     }
 
     #[test]

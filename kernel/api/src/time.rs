@@ -1,4 +1,5 @@
 //! Times in Kubernetes' format. This crate never reads the clock.
+use crate::json::Text;
 use serde::{Deserialize, Serialize};
 
 /// A time in UTC. In JSON it has a precision of seconds, as in `2026-03-01T12:00:00Z`.
@@ -41,7 +42,7 @@ impl Serialize for Timestamp {
 
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = std::borrow::Cow::<'de, str>::deserialize(deserializer)?;
+        let Text(text) = Text::deserialize(deserializer)?;
         text.parse()
             .map_err(|_| serde::de::Error::custom("expected a time as in \"2026-03-01T12:00:00Z\""))
     }
