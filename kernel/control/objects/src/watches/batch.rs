@@ -127,7 +127,12 @@ impl Batch {
     }
 
     fn compress(&self) -> Result<Bytes, ApiError> {
-        let events = self.events.iter().map(Queued::encode).collect();
+        let mut events = Vec::from_iter(self.events.iter().map(Queued::encode));
+        // The JSON has the names, too, and thousands of nodes would decode them twice.
+        for object in events.iter_mut().filter_map(|event| event.object.as_mut()) {
+            object.key = None;
+        }
+
         let compressed = zstd::bulk::compress(&rpc::WatchBatch { events }.encode_to_vec(), LEVEL)
             .map_err(|error| ApiError::internal(format!("cannot compress the events of a watch: {error}")))?;
         // The vector has room for all that was compressed.
