@@ -95,10 +95,11 @@ impl Membership {
     }
 
     async fn admit(&self, attempt: &JoinAttempt<'_>) -> Result<rpc::JoinResponse, ApiError> {
+        // Joins share this round. The state then has each earlier join of this server as soon as that releases the lock.
+        self.replica.barrier().await?;
         let _deciding = self.deciding_join.lock().await;
         let until = Instant::now() + RETRY_TIMEOUT;
         loop {
-            self.replica.barrier().await?;
             let state = self.replica.snapshot();
             revocation::update_generation(&self.authority.generation, &self.replica);
 
@@ -124,7 +125,7 @@ impl Membership {
             writes.extend(machine);
             match self.replica.commit_one(Plan { writes }).await {
                 Ok(_) => return self.complete(attempt, welcome),
-                Err(error) if Instant::now() < until && is_stale_state(&error, name) => {}
+                Err(error) if Instant::now() < until && is_stale_state(&error, name) => self.replica.barrier().await?,
                 Err(error) => return Err(explained(error, name)),
             }
         }
