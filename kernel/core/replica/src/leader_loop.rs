@@ -1,6 +1,6 @@
 //! Runs a function of the state on the leader after each relevant change, and commits the plans that it returns.
 use crate::{IDLE_WAKE_UPS, ReplicaHandle, leads, origin};
-use sampan_api::{ApiError, Key, Object, Plan, Reason, Revision, Selection};
+use sampan_api::{ApiError, Key, Object, Plan, Reason, Revision, Selection, views::ClusterStatus};
 use sampan_state::{Event, Snapshot, features};
 use std::{
     collections::BTreeSet,
@@ -91,12 +91,16 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
         let watched = events
             .iter()
             .filter(|event| self.resources.contains(&&*event.key.resource));
-        let relevant = watched.filter(|event| (self.is_relevant)(event));
+        let relevant = watched.filter(|event| self.reacts_to(event));
         let keys: BTreeSet<Key> = relevant.map(|event| event.key.clone()).collect();
         if keys.iter().any(|key| key.resource == features::RESOURCE) {
             return Changed::All;
         }
         Changed::Keys(keys)
+    }
+
+    fn reacts_to(&self, event: &Event) -> bool {
+        (self.is_relevant)(event) && !only_counts_join(event)
     }
 
     async fn lead(&self, replica: &ReplicaHandle, term: u64) -> Result<Infallible, ApiError> {
@@ -129,7 +133,7 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
                 while let Some(batch) = changes.next().await {
                     // The plans have covered the changes up to their revision.
                     let mut newer = batch.events.iter().filter(|event| event.revision > planned);
-                    if newer.any(|event| (self.is_relevant)(event)) {
+                    if newer.any(|event| self.reacts_to(event)) {
                         return Ok(());
                     }
                     let pause = wake_ups.reserve(Instant::now());
@@ -155,5 +159,66 @@ impl<P: Fn(&Snapshot, &Changed) -> Result<Vec<Plan>, ApiError>> LeaderLoop<P> {
 
             tokio::time::sleep(self.debounce).await;
         }
+    }
+}
+
+/// Returns whether an event is the write of a join to the Cluster object. It must not make the loops read all their objects.
+fn only_counts_join(event: &Event) -> bool {
+    let Some(previous) = event
+        .previous
+        .as_ref()
+        .filter(|_| event.key.resource == features::RESOURCE)
+    else {
+        return false;
+    };
+    let count_and_rest = |cluster: &Object| {
+        let mut status = cluster.field_value("status");
+        let fields = status.as_object_mut();
+        let count = fields.and_then(|fields| fields.remove(ClusterStatus::JOINED.name));
+        (count, status)
+    };
+
+    let (count_before, rest_before) = count_and_rest(previous);
+    let (count, rest) = count_and_rest(&event.object);
+    count != count_before && rest == rest_before
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::{Operation, Write, kinds};
+    use sampan_state::{Command, Store};
+    use serde_json::json;
+
+    const LOOP: LeaderLoop = LeaderLoop {
+        name: "test",
+        resources: &[features::RESOURCE],
+        is_relevant: |_| true,
+        debounce: Duration::ZERO,
+        plans: |_, _| Ok(Vec::new()),
+    };
+
+    #[test]
+    fn a_join_is_the_only_change_of_the_cluster_object_that_concerns_no_loop() {
+        let cluster = Object::new(kinds::of_resource(features::RESOURCE).unwrap(), "", features::NAME);
+        let operations = [
+            Operation::Create(cluster.with_field("status", &json!({"defaults": false}))),
+            Operation::MergeStatus(json!({"status": {"joined": 1}})),
+            Operation::MergeStatus(json!({"status": {"joined": 2, "defaults": true}})),
+        ];
+
+        let mut store = Store::new("test");
+        let mut ignored = Vec::new();
+        for (index, operation) in (1..).zip(operations) {
+            let command = Command {
+                plans: vec![Write::new(features::key(), operation).into()],
+                now_ms: index,
+                ..Command::default()
+            };
+            store.apply(index, command);
+            assert_eq!(store.snapshot().revision(), index);
+            ignored.push(LOOP.changed(Some(index - 1), &store.snapshot()).is_empty());
+        }
+        assert_eq!(ignored, [false, true, false]);
     }
 }
