@@ -87,14 +87,14 @@ pub fn allocate(
     service: &Object,
     others: &[Object],
     pools: &[&Pool],
-    snapshot: &dyn Snapshot,
+    nodes: &[Object],
 ) -> Result<BTreeSet<IpAddr>, String> {
     let known = addresses(service);
     let families = families(service);
     let mut taken = taken(service, &known, others);
     let announced = Vec::from_iter(pools.iter().copied().filter(|pool| pool.is_announced));
     if !announced.is_empty() {
-        let of_nodes = nodes::all_addresses(snapshot)
+        let of_nodes = nodes::all_addresses(nodes)
             .into_iter()
             .filter(|address| contains(&announced, *address));
         taken.extend(of_nodes.map(|address| (address, "a node".to_owned())));

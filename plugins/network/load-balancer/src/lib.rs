@@ -7,6 +7,7 @@
 //!
 //! Ingresses get the nodes' addresses, or those of a Service for their proxy. A cordoned node is listed only if no other is left.
 mod allocation;
+mod backlog;
 mod conditions;
 mod cordons;
 mod foreign;
@@ -42,6 +43,7 @@ pub struct LoadBalancer {
     /// Services without a `loadBalancerClass` are left to another controller.
     requires_class: bool,
     node_changes: node_changes::NodeChanges,
+    backlog: backlog::Backlog,
     rewrites: rewrites::Rewrites,
     planned: planned::Planned<IpAddr>,
     planned_ports: planned::Planned<holders::Port>,
@@ -75,14 +77,16 @@ impl Controller for LoadBalancer {
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         if *key == node_changes::all_nodes() {
-            self.wake_for_nodes(&mut plan, snapshot);
+            if !self.backlog.resume(&mut plan) {
+                self.wake_for_nodes(&mut plan, snapshot);
+            }
         } else if key.resource == "nodes" {
             self.node_changes.invalidate();
             let refused = snapshot.get(key).map(|node| nodes::refused_by(&node, snapshot));
             for service in BTreeSet::from_iter(refused.into_iter().flatten().map(|service| service.key)) {
                 plan.requeue_after(&service, 0);
             }
-            plan.requeue_after(&node_changes::all_nodes(), 0);
+            plan.requeue_after(&node_changes::all_nodes(), self.node_changes.debounce_ms());
         } else if key.resource == ingresses::CLASSES {
             ingresses::wake(&mut plan, snapshot);
         } else if key.resource == ingresses::RESOURCE {
@@ -103,24 +107,28 @@ impl Controller for LoadBalancer {
         if *key == ingresses::service() {
             ingresses::wake(&mut plan, snapshot);
         }
+
+        self.backlog.defer_excess(&mut plan);
         Ok(plan)
     }
 }
 
 impl LoadBalancer {
     fn service(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot, now_ms: u64) {
-        nodes::check_asked(plan, service, snapshot);
+        let is_load_balancer = spec(service).type_() == "LoadBalancer";
+        let nodes = if is_load_balancer {
+            // The status may be written from a change of a node that is undone before the node's key is reconciled.
+            self.node_changes.refresh(snapshot)
+        } else {
+            nodes::list_if_asked(service, snapshot)
+        };
+
+        nodes::check_asked(plan, service, &nodes);
         holders::check_external(plan, service, snapshot);
 
-        let is_load_balancer = spec(service).type_() == "LoadBalancer";
-        if is_load_balancer {
-            // The status may be written from a change of a node that is undone before the node's key is reconciled.
-            self.node_changes.refresh(snapshot);
-        }
-
-        let is_foreign = is_load_balancer && self.is_foreign(service, snapshot);
+        let is_foreign = is_load_balancer && self.is_foreign(service, &nodes);
         let needs_slices = is_foreign && service.annotation(PROXY).is_some();
-        slices::reconcile(plan, service, needs_slices, snapshot);
+        slices::reconcile(plan, service, needs_slices, &nodes, snapshot);
         if !is_load_balancer || is_foreign {
             return self.release(plan, service, snapshot, now_ms);
         }
@@ -131,13 +139,13 @@ impl LoadBalancer {
 
         let known = addresses(service);
         let mut conditions = Conditions::default();
-        let wanted = self.choose(plan, service, &mut conditions, snapshot);
+        let wanted = self.choose(plan, service, &mut conditions, &nodes, snapshot);
         let given = wanted.clone().unwrap_or_default();
         if given != known {
             if !self.rewrites.admit(plan, service, &given, now_ms) {
                 return;
             }
-            self.warn_of_replacement(plan, service, snapshot);
+            self.warn_of_replacement(plan, service, &nodes);
         }
         if let Err(why) = &wanted {
             plan.warning(service, "AllocationFailed", why.clone());
@@ -154,7 +162,7 @@ impl LoadBalancer {
             let cause = plan.events.last().map(|event| event.message.clone());
             conditions.pending = cause.unwrap_or_else(|| update_message(&given));
         } else if service.annotation(PROXY).is_some() {
-            conditions.pending = nodes::unannounced(&conditions.announced, snapshot).unwrap_or_default();
+            conditions.pending = nodes::unannounced(&conditions.announced, &nodes).unwrap_or_default();
         }
 
         let mut status = conditions.patch(service, now_ms);
@@ -175,6 +183,7 @@ impl LoadBalancer {
         plan: &mut Plan,
         service: &Object,
         conditions: &mut Conditions,
+        nodes: &[Object],
         snapshot: &dyn Snapshot,
     ) -> Result<BTreeSet<IpAddr>, String> {
         requests::refusal(service).map_or(Ok(()), Err)?;
@@ -184,7 +193,7 @@ impl LoadBalancer {
         if !pools.is_empty() {
             let mut others = others(service, snapshot);
             self.planned.add_to(&mut others);
-            let given = allocation::allocate(plan, service, &others, &pools, snapshot)?;
+            let given = allocation::allocate(plan, service, &others, &pools, nodes)?;
             self.planned.insert(service, &given - &addresses(service));
             let is_announced = |address: &&IpAddr| self.pool_of(**address).is_some_and(|pool| pool.is_announced);
             conditions.announced.extend(given.iter().filter(is_announced));
@@ -196,7 +205,14 @@ impl LoadBalancer {
                 "an address for Ingresses needs a pool in the configuration of the plugin load-balancer".to_owned(),
             );
         }
-        let given = nodes::addresses(plan, service, &mut conditions.held, &self.planned_ports, snapshot)?;
+        let given = nodes::addresses(
+            plan,
+            service,
+            &mut conditions.held,
+            &self.planned_ports,
+            nodes,
+            snapshot,
+        )?;
         requests::check_without_pool(plan, service, &given.all);
         if !given.all.is_empty() {
             conditions.cordoned = &(&given.all | &given.away) - &given.listed();
@@ -218,6 +234,10 @@ impl LoadBalancer {
 
     /// Reconciles the Services and Ingresses that the changes of the nodes concern.
     fn wake_for_nodes(&self, plan: &mut Plan, snapshot: &dyn Snapshot) {
+        if snapshot.count(&load_balancers()) == 0 && snapshot.count(&Query::all(ingresses::RESOURCE)) == 0 {
+            return;
+        }
+
         let changes = self.node_changes.take(snapshot);
 
         if changes.service_inputs || changes.cordoned {

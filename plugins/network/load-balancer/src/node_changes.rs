@@ -10,6 +10,21 @@ use sampan_sdk::{
 };
 use std::{cell::RefCell, mem};
 
+/// The fields that Services and Ingresses read of each node.
+const NODE: &[&str] = &[
+    "metadata.name",
+    "metadata.labels",
+    "spec.podCIDR",
+    "spec.unschedulable",
+    "status.addresses",
+    "status.conditions",
+    "status.daemonEndpoints",
+    "status.failures",
+];
+
+/// Changes are gathered for one millisecond for each this many nodes.
+const NODES_PER_MS: usize = 5;
+
 /// Returns the key that stands for all nodes. Each node requeues it, so that a burst of changes costs one list.
 pub fn all_nodes() -> Key {
     Key::new("nodes", "", "*")
@@ -50,9 +65,18 @@ impl NodeChanges {
         self.0.borrow_mut().is_current = false;
     }
 
-    /// Reads the nodes, and notes how they differ from those that were read last.
-    pub fn refresh(&self, snapshot: &dyn Snapshot) {
-        let now = Summary::of(snapshot);
+    /// Returns the time after a change of a node in which further changes are gathered. It grows with the cost of a list, so
+    /// that the work per second does not grow with the cluster.
+    pub fn debounce_ms(&self) -> u64 {
+        let cache = self.0.borrow();
+        let nodes = cache.last.as_ref().map_or(0, |last| last.service_inputs.len());
+        (nodes / NODES_PER_MS) as u64
+    }
+
+    /// Returns the nodes, and notes how they differ from those that were read last.
+    pub fn refresh(&self, snapshot: &dyn Snapshot) -> Vec<Object> {
+        let nodes = snapshot.list(&Query::all("nodes").only(NODE));
+        let now = Summary::of(&nodes);
         let cache = &mut *self.0.borrow_mut();
 
         let last = cache.last.as_ref();
@@ -62,6 +86,7 @@ impl NodeChanges {
 
         cache.last = Some(now);
         cache.is_current = true;
+        nodes
     }
 
     /// Returns the changes since the last call.
@@ -86,22 +111,12 @@ impl NodeChanges {
 }
 
 impl Summary {
-    fn of(snapshot: &dyn Snapshot) -> Self {
-        let fields = &[
-            "metadata.labels",
-            "spec.podCIDR",
-            "spec.unschedulable",
-            "status.addresses",
-            "status.conditions",
-            "status.daemonEndpoints",
-            "status.failures",
-        ];
-        let nodes = snapshot.list(&Query::all("nodes").only(fields));
+    fn of(nodes: &[Object]) -> Self {
         let cordoned = nodes.iter().filter(|node| NodeSpec::new(node.spec()).unschedulable());
         Summary {
             service_inputs: nodes.iter().map(service_inputs).collect(),
             cordoned: cordoned.map(|node| node.key.clone()).collect(),
-            ingress_addresses: ingresses::of_nodes(&nodes),
+            ingress_addresses: ingresses::of_nodes(nodes),
         }
     }
 }

@@ -26,11 +26,11 @@ pub fn addresses(
     service: &Object,
     held: &mut BTreeSet<Port>,
     planned: &Planned<Port>,
+    nodes: &[Object],
     snapshot: &dyn Snapshot,
 ) -> Result<NodeAddresses, String> {
     let wanted = ports(service);
-    let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.podCIDR", "spec.unschedulable", "status"]));
-    let (kept, conflict) = holders::check(plan, service, &nodes, planned, snapshot);
+    let (kept, conflict) = holders::check(plan, service, nodes, planned, snapshot);
     *held = kept;
     conflict.map_or(Ok(()), Err)?;
 
@@ -40,7 +40,7 @@ pub fn addresses(
     } else {
         BTreeSet::new()
     };
-    let serves = |node: &Object| takes_traffic(node) && (!local || with_endpoints.contains(node.name()));
+    let serves = |node: &&Object| takes_traffic(node) && (!local || with_endpoints.contains(node.name()));
     let families = families(service);
 
     let mut given = NodeAddresses::default();
@@ -57,15 +57,15 @@ pub fn addresses(
 
     let mut taken = None;
     let mut unreachable = None;
-    for node in nodes.into_iter().filter(serves) {
-        let mut own = families.iter().filter_map(|is_v6| address_of(&node, *is_v6)).peekable();
+    for node in nodes.iter().filter(serves) {
+        let mut own = families.iter().filter_map(|is_v6| address_of(node, *is_v6)).peekable();
         if own.peek().is_none() {
-            unreachable = unreachable.or_else(|| on_loopback(&node));
+            unreachable = unreachable.or_else(|| on_loopback(node));
             continue;
         }
-        match listens(&node, &wanted) {
+        match listens(node, &wanted) {
             Some(why) => drop(taken.get_or_insert(why)),
-            None => own.for_each(|address| given.insert(&node, address)),
+            None => own.for_each(|address| given.insert(node, address)),
         }
     }
 
@@ -82,23 +82,20 @@ pub fn addresses(
 }
 
 /// Returns a message if all nodes that could announce one of these addresses report that they cannot.
-pub fn unannounced(addresses: &BTreeSet<IpAddr>, snapshot: &dyn Snapshot) -> Option<String> {
-    let fields = &["metadata", "spec.podCIDR", "status.conditions", "status.failures"];
-    let mut nodes = (!addresses.is_empty()).then(|| snapshot.list(&Query::all("nodes").only(fields)))?;
-    nodes.retain(|node| takes_traffic(node) && NodeSpec::new(node.spec()).has(NodeSpec::POD_CIDR));
+pub fn unannounced(addresses: &BTreeSet<IpAddr>, nodes: &[Object]) -> Option<String> {
+    let could_announce = |node: &&Object| takes_traffic(node) && NodeSpec::new(node.spec()).has(NodeSpec::POD_CIDR);
     addresses.iter().map(IpAddr::to_string).find_map(|address| {
         let cause = |node: &Object| {
             let mut failures = NodeStatus::new(node.status()).failures().iter();
             let failure = failures.find(|one| one.reason() == "NotAnnounced" && one.address() == address)?;
             Some(format!("node {}: {}", node.name(), failure.message()))
         };
-        let causes: Vec<String> = nodes.iter().map(cause).collect::<Option<_>>()?;
+        let causes: Vec<String> = nodes.iter().filter(could_announce).map(cause).collect::<Option<_>>()?;
         Some(format!("no node can announce {address} ({})", causes.first()?))
     })
 }
 
-pub fn all_addresses(snapshot: &dyn Snapshot) -> BTreeSet<IpAddr> {
-    let nodes = snapshot.list(&Query::all("nodes").only(&["status.addresses"]));
+pub fn all_addresses(nodes: &[Object]) -> BTreeSet<IpAddr> {
     nodes.iter().flat_map(own_addresses).collect()
 }
 
@@ -126,11 +123,18 @@ pub fn on_loopback(node: &Object) -> Option<String> {
     ))
 }
 
+/// Returns the nodes that [`check_asked`] needs: none, unless the Service requests a port.
+pub fn list_if_asked(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
+    if AskedPorts::of(service).is_none() {
+        return Vec::new();
+    }
+    snapshot.list(&Query::all("nodes").only(&["metadata.name", "status.addresses", "status.daemonEndpoints"]))
+}
+
 /// Emits an event if a node itself listens on a port that the Service requests by `externalIPs` or as a node port.
-pub fn check_asked(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
+pub fn check_asked(plan: &mut Plan, service: &Object, nodes: &[Object]) {
     let Some(asked) = AskedPorts::of(service) else { return };
-    let nodes = Query::all("nodes").only(&["metadata.name", "status.addresses", "status.daemonEndpoints"]);
-    let taken = snapshot.list(&nodes).iter().find_map(|node| asked.taken_by(node));
+    let taken = nodes.iter().find_map(|node| asked.taken_by(node));
     if let Some(why) = taken {
         plan.warning(service, "AllocationFailed", format!("{why}: use another port"));
     }

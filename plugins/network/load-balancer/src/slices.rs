@@ -14,11 +14,11 @@ const MANAGER: &str = "load-balancer.sampan.dev";
 const MAX_ENDPOINTS: usize = 1000;
 
 /// Keeps one slice for each address family of a Service if `is_wanted`, and none otherwise.
-pub fn reconcile(plan: &mut Plan, service: &Object, is_wanted: bool, snapshot: &dyn Snapshot) {
+pub fn reconcile(plan: &mut Plan, service: &Object, is_wanted: bool, nodes: &[Object], snapshot: &dyn Snapshot) {
     let mut existing = snapshot.list(&Query::owned(SLICES, service).matching_labels(&json!({MANAGED_BY: MANAGER})));
     existing.retain(|slice| !slice.is_deleting());
     for is_v6 in families(service).into_iter().filter(|_| is_wanted) {
-        let endpoints = endpoints(is_v6, snapshot);
+        let endpoints = endpoints(is_v6, nodes);
         if endpoints.is_empty() {
             continue;
         }
@@ -41,12 +41,11 @@ pub fn reconcile(plan: &mut Plan, service: &Object, is_wanted: bool, snapshot: &
     existing.iter().for_each(|slice| plan.delete(slice));
 }
 
-fn endpoints(is_v6: bool, snapshot: &dyn Snapshot) -> Vec<Value> {
-    let mut nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "status.addresses", "status.conditions"]));
-    nodes.retain(takes_traffic);
+fn endpoints(is_v6: bool, nodes: &[Object]) -> Vec<Value> {
     let endpoint = |node: &Object| {
         let address = address_of(node, is_v6)?.to_string();
         Some(json!({"addresses": [address], "nodeName": node.name(), "conditions": {"ready": true}}))
     };
-    nodes.iter().filter_map(endpoint).take(MAX_ENDPOINTS).collect()
+    let serving = nodes.iter().filter(|node| takes_traffic(node));
+    serving.filter_map(endpoint).take(MAX_ENDPOINTS).collect()
 }

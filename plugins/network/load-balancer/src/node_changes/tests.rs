@@ -1,11 +1,15 @@
 //! Counts the work that a change of a node causes.
-use crate::{LoadBalancer, addresses, ingresses};
+use super::all_nodes;
+use crate::{LoadBalancer, addresses, backlog::MAX_WAKE_UPS, ingresses};
 use sampan_sdk::{
     Value,
     controller::{Controller, FakeSnapshot, Key, Object, Operation, Plan, Query, Snapshot, Write},
     serde_json::json,
 };
-use std::{cell::Cell, collections::VecDeque};
+use std::{
+    cell::Cell,
+    collections::{BTreeSet, VecDeque},
+};
 
 const NODES: usize = 4;
 const INGRESSES: usize = 10;
@@ -145,4 +149,45 @@ fn a_status_from_a_change_that_was_undone_is_corrected() {
     cluster.patch_node(cordon(false));
     cluster.settle(node());
     assert!(cluster.all_list("services", NODES) && cluster.all_list(ingresses::RESOURCE, NODES));
+}
+
+#[test]
+fn a_service_lists_the_nodes_once() {
+    let mut cluster = Cluster::new(&json!({}));
+    cluster.settle(Key::new("services", "default", "web"));
+    assert_eq!(cluster.node_lists.get(), 1);
+}
+
+#[test]
+fn the_nodes_are_not_listed_without_load_balancers_and_ingresses() {
+    let mut cluster = Cluster::new(&json!({}));
+    cluster.state = FakeSnapshot::new(cluster.state.list(&Query::all("nodes")));
+    cluster.patch_node(cordon(true));
+    cluster.settle(node());
+    assert_eq!(cluster.node_lists.get(), 0);
+}
+
+#[test]
+fn a_large_cluster_gathers_changes() {
+    let nodes = (0..500).map(|at| json!({"kind": "Node", "metadata": {"name": format!("n{at}")}}));
+    let (plugin, state) = (LoadBalancer::default(), FakeSnapshot::from_json(&nodes.collect()));
+    plugin.node_changes.refresh(&state);
+    let plan = plugin.reconcile(&node(), &state, 0).unwrap();
+    assert_eq!(plan.wake_ups, [(all_nodes(), 100)]);
+}
+
+#[test]
+fn more_ingresses_than_fit_into_a_plan_are_all_requeued() {
+    let count = 2 * MAX_WAKE_UPS + 1;
+    let ingress = |at| json!({"kind": "Ingress", "metadata": {"name": format!("i{at}"), "namespace": "default"}});
+    let state = FakeSnapshot::from_json(&(0..count).map(ingress).collect());
+
+    let plugin = LoadBalancer::default();
+    let mut queue = BTreeSet::from([all_nodes()]);
+    while queue.remove(&all_nodes()) {
+        let plan = plugin.reconcile(&all_nodes(), &state, 0).unwrap();
+        assert!(plan.wake_ups.len() <= MAX_WAKE_UPS);
+        queue.extend(plan.wake_ups.into_iter().map(|(key, _)| key));
+    }
+    assert_eq!(queue.len(), count);
 }
