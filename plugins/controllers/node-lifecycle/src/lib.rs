@@ -233,16 +233,18 @@ fn disrupted(status: &Value, reason: &str, message: &str, now_ms: u64) -> PodSta
 
 /// Emits an event if a node became ready or not ready.
 fn emit_readiness_event(plan: &mut Plan, node: &Object, is_unready: bool) {
-    // Only a node that has never been ready lacks the condition, or has this reason.
-    let ready = node.condition("Ready").map(NodeCondition::new);
-    let is_new = ready.is_none_or(|ready| ready.reason() == "NetworkPluginNotReady");
-
     let what = match (has_unready_taint(&taints::of(node).to_vec()), is_unready) {
-        (false, true) if !is_new => "NodeNotReady",
+        (false, true) if !is_new(node) => "NodeNotReady",
         (true, false) => "NodeReady",
         _ => return,
     };
     plan.normal(node, what, format!("Node {} status is now: {what}", node.name()));
+}
+
+/// Returns whether a node has never been ready. Only such a node lacks the condition, or has this reason.
+fn is_new(node: &Object) -> bool {
+    let ready = node.condition("Ready").map(NodeCondition::new);
+    ready.is_none_or(|ready| ready.reason() == "NetworkPluginNotReady")
 }
 
 /// Returns the pods of a node that have not ended.

@@ -320,3 +320,39 @@ fn a_joining_node_is_tainted_without_an_event() {
         assert_eq!((plan.writes.len(), plan.events.len()), (1, events), "{status}");
     }
 }
+
+/// A snapshot that refuses to list all nodes.
+struct IndexesOnly(FakeSnapshot);
+
+impl Snapshot for IndexesOnly {
+    fn get(&self, key: &Key) -> Option<Object> {
+        self.0.get(key)
+    }
+
+    fn list(&self, query: &Query) -> Vec<Object> {
+        assert!(!query.labels.is_empty(), "{query:?}");
+        self.0.list(query)
+    }
+
+    fn count(&self, query: &Query) -> usize {
+        self.list(query).len()
+    }
+}
+
+#[test]
+fn all_nodes_are_read_only_if_a_joining_one_stays_unready() {
+    let ready = json!({"kind": "Node", "metadata": {"name": "old"},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    let joining = json!({"kind": "Node", "metadata": {"name": "new", "creationTimestamp": time::format(1_000_000)},
+        "spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]},
+        "status": {"conditions": [{"type": "Ready", "status": "False", "reason": "NetworkPluginNotReady"}]}});
+    let limits = RateLimits::default();
+
+    let state = IndexesOnly(FakeSnapshot::from_json(&json!([ready])));
+    assert!(zones::reconcile(&limits, &state, 1_001_000).wake_ups.is_empty());
+
+    let state = IndexesOnly(FakeSnapshot::from_json(&json!([ready, joining])));
+    let plan = zones::reconcile(&limits, &state, 1_001_000);
+    assert_eq!(plan.wake_ups, [(zones::key(), zones::DEBOUNCE_MS)]);
+    assert_eq!(zones::reconcile(&limits, &state.0, 1_030_000).writes.len(), 1);
+}

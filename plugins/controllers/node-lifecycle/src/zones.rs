@@ -2,9 +2,9 @@
 //! controller (`pkg/controller/nodelifecycle`). When many nodes fall silent together, the network is the likelier cause, and
 //! their pods still run.
 //!
-//! All nodes are read under one key of their own, at most once per [`DEBOUNCE_MS`]. The rate limiter has no state besides the
-//! newest `timeAdded` of each zone.
-use crate::{MAX_BATCH, taints};
+//! All nodes are read under one key of their own, at most once per [`DEBOUNCE_MS`], and only while one is unready. The rate
+//! limiter has no state besides the newest `timeAdded` of each zone.
+use crate::{MAX_BATCH, is_new, taints};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Query, Snapshot},
@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
 
 /// Time after a change of a node in which further changes are gathered.
 pub const DEBOUNCE_MS: u64 = 1000;
+
+/// Time that a new node has to become ready before the zones are read for its sake.
+const JOIN_MS: u64 = 30_000;
 
 /// Nodes with this label do not count for the health of their zone.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
@@ -122,12 +125,22 @@ pub fn key() -> Key {
 }
 
 pub fn reconcile(limits: &RateLimits, snapshot: &dyn Snapshot, now_ms: u64) -> Plan {
+    let mut plan = Plan::default();
+    let unready = unready_nodes(snapshot);
+    let is_joining = |node: &Object| is_new(node) && now_ms.abs_diff(node.created_ms()) < JOIN_MS;
+    if unready.iter().all(is_joining) {
+        if !unready.is_empty() {
+            plan.requeue_after(&key(), DEBOUNCE_MS);
+        }
+        return plan;
+    }
+
     let nodes = snapshot.list(&Query::all("nodes").only(NODE));
     let zones = zones(&nodes);
     if zones.values().all(|zone| zone.ready == 0) && zones.values().any(|zone| zone.unready > 0) {
         return stop_evictions(&nodes, now_ms);
     }
-    let mut plan = Plan::default();
+
     for zone in zones.values().filter(|zone| !zone.waiting.is_empty()) {
         if plan.writes.len() + plan.events.len() == MAX_BATCH {
             plan.requeue_after(&key(), DEBOUNCE_MS);
@@ -136,6 +149,16 @@ pub fn reconcile(limits: &RateLimits, snapshot: &dyn Snapshot, now_ms: u64) -> P
         taint_next(&mut plan, zone, limits.rate_in(zone), now_ms);
     }
     plan
+}
+
+/// Returns the unready nodes from an index of their taints. One that has no taint yet requeues the zones when it gets it.
+fn unready_nodes(snapshot: &dyn Snapshot) -> Vec<Object> {
+    let fields = &["metadata.creationTimestamp", "status.conditions"];
+    let with_taint = |key| snapshot.list(&Query::all("nodes").with_field("spec.taints.key", key).only(fields));
+    let tainted = [well_known::NOT_READY, well_known::UNREACHABLE]
+        .into_iter()
+        .flat_map(with_taint);
+    tainted.filter(|node| !node.has_condition("Ready", "True")).collect()
 }
 
 fn zones(nodes: &[Object]) -> BTreeMap<[&str; 2], Zone<'_>> {
