@@ -20,7 +20,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for which the body of a refused request is discarded.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Factor by which the conversion of YAML, with its aliases, may take longer than that of as much JSON.
+/// Factor by which the conversion of YAML without aliases may take longer than that of as much JSON.
 const YAML_COST: usize = 16;
 
 /// Limit of the values in YAML, after the expansion of aliases.
@@ -110,8 +110,13 @@ pub async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
 
 /// Runs a conversion of a body, on another thread if it may take long.
 pub async fn convert<T>(content_type: &str, body: Bytes, work: impl FnOnce(Bytes) -> T) -> T {
-    let cost = if content_type.ends_with("yaml") { YAML_COST } else { 1 };
-    offload(body.len() * cost, || work(body)).await
+    let cost = match (content_type.ends_with("yaml"), body.contains(&b'*')) {
+        // Aliases can expand even a short text to the limit.
+        (true, true) => MAX_BYTES,
+        (true, false) => body.len() * YAML_COST,
+        (false, _) => body.len(),
+    };
+    offload(cost, || work(body)).await
 }
 
 /// Converts an object in any of the media types to JSON.
@@ -137,7 +142,7 @@ pub fn yaml_to_json(body: Bytes) -> Result<Bytes, Failure> {
             } => {
                 format!("line {}: key {key:?} already set in map", location.line())
             }
-            other if let Some(limit) = sampan_yaml::exceeded_limit(other) => limit,
+            other if let Some(limit) = sampan_yaml::exceeded_limit(other, MAX_BYTES, MAX_NODES) => limit,
             other => other.to_string(),
         };
         Failure::bad_request(format!("error decoding YAML: {why}"))

@@ -12,32 +12,38 @@ const MAX_DEPTH: usize = 100;
 
 const MAX_DOCUMENTS: usize = 10_000;
 
-/// Values, and bytes of scalars, that each byte of a text may expand to. A manifest without aliases has about one value in ten
-/// bytes, and no such text has more than two in a byte.
-const NODES_PER_BYTE: usize = 4;
-const SCALAR_BYTES_PER_BYTE: usize = 64;
+const MAX_ANCHORS: usize = 50_000;
+
+/// Values that each byte of a text may expand to. Kubernetes' parser lets 99 of 100 values come from aliases, and a value that
+/// is written out takes two bytes or more.
+const NODES_PER_BYTE: usize = 50;
 
 /// A short text has the budget of one with this length.
 const MIN_BYTES: usize = 1024;
 
-/// Returns the parser's options for a text. Its aliases may expand it in proportion to its length, and at most to `max_bytes` of
-/// scalars and `max_nodes` values.
+/// Returns the parser's options for a text. Its aliases may multiply its values in proportion to its length, and expand it at most
+/// to `max_bytes` of scalars and `max_nodes` values.
 pub fn options(text: &str, max_bytes: usize, max_nodes: usize) -> Options {
     let length = text.len().max(MIN_BYTES);
     let nodes = max_nodes.min(length.saturating_mul(NODES_PER_BYTE));
-    let bytes = max_bytes.min(length.saturating_mul(SCALAR_BYTES_PER_BYTE));
     serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_depth: MAX_DEPTH,
             max_nodes: nodes,
-            max_events: 2 * nodes,
+            max_total_scalar_bytes: max_bytes,
+            max_anchors: MAX_ANCHORS,
             // Each anchor keeps a copy of its value, also within another anchor.
             max_recorded_anchor_events: max_nodes.min(2 * nodes),
-            max_recorded_anchor_bytes: 2 * bytes,
+            max_recorded_anchor_bytes: 2 * max_bytes,
             max_documents: MAX_DOCUMENTS,
-            max_total_scalar_bytes: bytes,
             simple_key_max_lookahead: 65_536,
+            // The limit of values counts those from aliases, so it bounds these too.
+            max_events: usize::MAX,
+            max_aliases: usize::MAX,
+            max_merge_keys: usize::MAX,
+            enforce_alias_anchor_ratio: false,
         },
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: usize::MAX },
         emit_comments: false,
         strict_booleans: false,
         // As in Kubernetes, `defaultMode: 0400` is octal.
@@ -46,9 +52,9 @@ pub fn options(text: &str, max_bytes: usize, max_nodes: usize) -> Options {
 }
 
 /// Explains an error if the text exceeds a limit of its [`options`]. The parser's own words for that are debug output.
-pub fn exceeded_limit(error: &Error) -> Option<String> {
+pub fn exceeded_limit(error: &Error, max_bytes: usize, max_nodes: usize) -> Option<String> {
     let breach = match error.without_snippet() {
-        Error::AliasError { error, .. } => return exceeded_limit(error),
+        Error::AliasError { error, .. } => return exceeded_limit(error, max_bytes, max_nodes),
         Error::Budget { breach, .. } => breach,
         _ => return None,
     };
@@ -56,13 +62,12 @@ pub fn exceeded_limit(error: &Error) -> Option<String> {
         BudgetBreach::Documents { .. } => format!("a file may have at most {MAX_DOCUMENTS} documents: split it"),
         BudgetBreach::Depth { .. } => format!("lists and maps may be nested at most {MAX_DEPTH} deep"),
         BudgetBreach::SequenceUnbalanced => "a list or a map is not closed".to_owned(),
-        BudgetBreach::Aliases { .. }
-        | BudgetBreach::Anchors { .. }
-        | BudgetBreach::AliasAnchorRatio { .. }
-        | BudgetBreach::MergeKeys { .. } => {
-            "the text has too many anchors, aliases or merge keys: write some values out, or split it".to_owned()
-        }
-        _ => "the text expands to too many or too long values: repeat fewer of them by aliases, or split it".to_owned(),
+        BudgetBreach::Anchors { .. } => format!("a file may have at most {MAX_ANCHORS} anchors: split it"),
+        _ => format!(
+            "the text expands beyond the limit of {NODES_PER_BYTE} values for each of its bytes, or of {max_nodes} values or \
+             {} MiB in all: repeat less by aliases, or split it",
+            max_bytes >> 20
+        ),
     })
 }
 
@@ -218,18 +223,40 @@ mod tests {
         format!("a0: &a0 {value}\n{}", String::from_iter((0..levels).map(level)))
     }
 
+    fn limit_of(text: &str) -> Option<String> {
+        exceeded_limit(&parse::<Json>(text).err().unwrap(), 3 << 20, 1_000_000)
+    }
+
     #[test]
     fn aliases_expand_in_proportion_to_the_text() {
-        // Both texts are within the absolute limits, so only the budget for their length refuses them.
-        for text in [nested_aliases("{k: {}}", 4), nested_aliases(&"x".repeat(1000), 3)] {
-            let error = parse::<Json>(&text).err().unwrap();
-            assert!(exceeded_limit(&error).unwrap().contains("expands"), "{error}");
-            let longer = format!("{text}other: {}\n", "x".repeat(20_000));
-            assert!(parse::<Json>(&longer).is_ok());
-        }
-        assert!(parse::<Json>(&nested_aliases("{k: {}}", 3)).is_ok());
+        // The text is within the absolute limits, so only the budget for its length refuses it.
+        let text = nested_aliases("x", 5);
+        assert!(limit_of(&text).unwrap().contains("50 values for each of its bytes"));
+        assert!(parse::<Json>(&format!("other: {}\n{text}", "x".repeat(2000))).is_ok());
+
         assert!(parse::<Json>(&format!("[{}]", "{a},".repeat(20_000))).is_ok());
-        assert_eq!(exceeded_limit(&parse::<Json>("a: [").err().unwrap()), None);
+        assert_eq!(limit_of("a: ["), None);
+    }
+
+    #[test]
+    fn exponential_expansion_is_refused() {
+        for text in [nested_aliases("{}", 30), nested_aliases(&"x".repeat(1000), 4)] {
+            assert!(limit_of(&text).unwrap().contains("1000000 values or 3 MiB"));
+        }
+    }
+
+    #[test]
+    fn an_anchor_may_have_as_many_aliases_as_in_kubernetes() {
+        let fields = String::from_iter((0..150).map(|at| format!("k{at}: v, ")));
+        for (value, item, count) in [
+            ("hello".to_owned(), "*a", 60_000),
+            ("x".repeat(2000), "*a", 1000),
+            ("{k: v}".to_owned(), "{<<: *a}", 11_000),
+            (format!("{{{fields}}}"), "{<<: *a, k0: w}", 200),
+        ] {
+            let text = format!("- &a {value}\n{}", format!("- {item}\n").repeat(count));
+            assert_eq!(parse::<Vec<Value>>(&text).unwrap().len(), count + 1);
+        }
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! Explains errors of the YAML parser in terms of the text, and finds no-break spaces, which text copied from web pages
 //! has in place of spaces.
-use super::{Document, Malformed};
+use super::{
+    Document, Malformed,
+    yaml::{MAX_BYTES, MAX_NODES},
+};
 use serde_saphyr::{Error, ExternalMessageSource, MessageFormatter, UserMessageFormatter, granit_parser::ErrorKind};
 use std::collections::HashSet;
 
@@ -64,7 +67,7 @@ fn is_tab(kind: &ErrorKind) -> bool {
 
 fn words(error: &Error, kind: Option<&ErrorKind>) -> String {
     let message = match (error, kind) {
-        _ if let Some(limit) = sampan_yaml::exceeded_limit(error) => limit,
+        _ if let Some(limit) = sampan_yaml::exceeded_limit(error, MAX_BYTES, MAX_NODES) => limit,
         (Error::DuplicateMappingKey { key: Some(key), .. }, _) => {
             format!("\"{key}\" is set twice: remove one of the two")
         }

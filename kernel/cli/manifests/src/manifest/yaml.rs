@@ -15,7 +15,7 @@ use std::fmt;
 pub const MAX_BYTES: usize = 16 << 20;
 
 /// Maximum number of values in a text, after the expansion of aliases.
-const MAX_NODES: usize = 2_000_000;
+pub(super) const MAX_NODES: usize = 2_000_000;
 
 /// Parses all documents of a text, without empty ones.
 ///
