@@ -78,8 +78,15 @@ pub async fn run(args: UndoArgs, session: &Session) -> Result<ExitCode> {
              rest. A StatefulSet then gets an empty claim in place of one that stays deleted"
         );
     }
-    let is_harmful = response.report.is_some_and(|report| report.harmful);
-    Ok(ExitCode::from(if is_harmful { plan::HARMFUL } else { 0 }))
+    exit_code(&response)
+}
+
+fn exit_code(response: &UndoResponse) -> Result<ExitCode> {
+    let next_step = "plan again when the server is less busy, or review the listed objects and undo without --plan";
+    match &response.report {
+        Some(report) => plan::exit_code(report, next_step),
+        None => Ok(ExitCode::SUCCESS),
+    }
 }
 
 /// Makes the call. A repetition is safe, since it completes the first attempt.
@@ -167,4 +174,28 @@ pub fn value(response: &UndoResponse) -> Value {
         "steps": Value::from_iter(response.steps.iter().map(step)),
         "plan": response.report.as_ref().map(|report| plan::report::value(report, Vec::new())),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_without_a_verdict_fails() {
+        let code = |harmful, incomplete: &str| {
+            let report = rpc::PlanReport {
+                harmful,
+                incomplete: incomplete.to_owned(),
+                ..rpc::PlanReport::default()
+            };
+            exit_code(&UndoResponse {
+                report: Some(report),
+                ..UndoResponse::default()
+            })
+        };
+        let error = code(false, "it has used its time").unwrap_err().to_string();
+        assert!(error.contains("it has used its time: plan again"), "{error}");
+        assert_eq!(code(true, "it has used its time").unwrap(), ExitCode::from(2));
+        assert_eq!(code(false, "").unwrap(), ExitCode::SUCCESS);
+    }
 }

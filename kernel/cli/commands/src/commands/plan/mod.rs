@@ -164,13 +164,21 @@ impl<'a> Change<'a> {
         }
 
         errors.finish()?;
-        ensure!(
-            report.harmful || report.incomplete.is_empty(),
-            "the plan is incomplete, because {}: plan a smaller change",
-            report.incomplete
-        );
-        Ok(ExitCode::from(if report.harmful { HARMFUL } else { 0 }))
+        exit_code(&report, "plan a smaller change")
     }
+}
+
+/// Returns the exit code for the verdict of a plan.
+///
+/// # Errors
+/// With `next_step`, if the plan has stopped before it found harm: a script must not take that for a harmless change.
+pub fn exit_code(report: &rpc::PlanReport, next_step: &str) -> Result<ExitCode> {
+    ensure!(
+        report.harmful || report.incomplete.is_empty(),
+        "the plan is incomplete, because {}: {next_step}",
+        report.incomplete
+    );
+    Ok(ExitCode::from(if report.harmful { HARMFUL } else { 0 }))
 }
 
 impl Step<'_> {
