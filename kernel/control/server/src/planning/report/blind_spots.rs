@@ -12,6 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
 
+/// The number of objects that a line names.
+const MAX_NAMED: usize = 3;
+
 /// Returns the blind spots, each with the object that it tells of. The last is that of every plan.
 pub fn all(
     run: &Simulation<'_>,
@@ -56,6 +59,27 @@ pub fn all(
     all
 }
 
+/// Returns the texts of blind spots. Many that differ only in the name at their end become one.
+pub fn summarize(spots: &[(Option<Key>, String)]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for alike in spots.chunk_by(|one, other| without_name(one) == without_name(other)) {
+        if alike.len() <= MAX_NAMED {
+            lines.extend(alike.iter().map(|(_, text)| text.clone()));
+            continue;
+        }
+        let keys = alike.iter().filter_map(|(key, _)| key.as_ref());
+        let names = Vec::from_iter(keys.take(MAX_NAMED).map(|key| &*key.name)).join(", ");
+        let more = alike.len() - MAX_NAMED;
+        lines.push(format!("{}{names} and {more} more", without_name(&alike[0])));
+    }
+    lines
+}
+
+fn without_name((key, text): &(Option<Key>, String)) -> &str {
+    let start = key.as_ref().and_then(|key| text.strip_suffix(&*key.name));
+    start.unwrap_or(text)
+}
+
 fn of_object(key: &Key, run: &Simulation<'_>, state: &Snapshot) -> Option<String> {
     let resource = &*key.resource;
     if kinds::of_resource(resource).is_none() && !run.server.policies.watches(resource) {
@@ -92,4 +116,34 @@ fn of_object(key: &Key, run: &Simulation<'_>, state: &Snapshot) -> Option<String
     spec.world
         .runs_on_nodes()
         .then(|| format!("the {}, which runs on nodes", named(key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_alike_become_one_line() {
+        let spot = |what: &str, name: char| {
+            (
+                Some(Key::new("any", "shop", &name.to_string())),
+                format!("{what} {name}"),
+            )
+        };
+        let mut spots = Vec::from_iter(('a'..='e').map(|name| spot("the ingress", name)));
+        spots.extend([
+            spot("the cronjob", 'a'),
+            spot("the cronjob", 'b'),
+            (None, "probes".to_owned()),
+        ]);
+        assert_eq!(
+            summarize(&spots),
+            [
+                "the ingress a, b, c and 2 more",
+                "the cronjob a",
+                "the cronjob b",
+                "probes"
+            ]
+        );
+    }
 }

@@ -87,7 +87,7 @@ impl Findings {
             .blind_spots
             .into_iter()
             .filter(|(key, _)| key.as_ref().is_none_or(may_get));
-        report.not_simulated = blind_spots.map(|(_, text)| text).collect();
+        report.not_simulated = blind_spots::summarize(&Vec::from_iter(blind_spots));
     }
 }
 
