@@ -334,3 +334,25 @@ fn field_selectors_name_the_fields_of_a_type() {
                     metadata.uid, type\n";
     assert!(refused.ends_with(expected), "{refused}");
 }
+
+#[test]
+fn a_manifest_that_outgrows_its_annotation_is_applied_on_the_server() {
+    let stage = TestServer::new();
+    let manifest = |data: &str| format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, data: {{{data}}}}}");
+    assert_eq!(stage.feed("apply -f -", &manifest("a: b")).code, 0);
+
+    let large = manifest(&format!("a: b, c: {}", "x".repeat(300_000)));
+    for command in ["apply -f -", "diff -f -"] {
+        let error = stage.feed(command, &large).err;
+        assert!(
+            error.contains("last-applied-configuration: use --server-side"),
+            "{error}"
+        );
+    }
+    let done = stage.feed("apply --server-side -f -", &large);
+    assert_eq!(done.code, 0, "{}", done.err);
+
+    let annotated = large.replace("}, data: {a: b,", ", annotations: {") + "}";
+    let error = stage.feed("create -f -", &annotated.replace("name: a", "name: b")).err;
+    assert!(error.trim_end().ends_with("have more than 256 KiB"), "{error}");
+}

@@ -16,7 +16,7 @@ use crate::{
     type_table::Scope,
     validate::{self, unless_known},
 };
-use sampan_api::{ApiError, Cause, Meta, Object, rbac};
+use sampan_api::{ApiError, Cause, Meta, Object, meta::LAST_APPLIED, rbac};
 
 /// The finalizers that need no domain.
 const STANDARD_FINALIZERS: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
@@ -96,22 +96,33 @@ fn in_object(stored: Option<&Document>, object: &Document) -> Causes {
     causes
 }
 
+/// Returns whether an object's annotations are within their limit.
+pub fn annotations_fit(meta: &Meta) -> bool {
+    annotation_bytes(meta, None) <= MAX_ANNOTATION_BYTES
+}
+
+fn annotation_bytes(meta: &Meta, except: Option<&str>) -> usize {
+    let counted = meta.annotations.iter().filter(|(key, _)| Some(key.as_str()) != except);
+    counted.map(|(key, value)| key.len() + value.len()).sum()
+}
+
 fn metadata(meta: &Meta, causes: &mut Causes) {
     let labels = meta.labels.keys();
     let annotations = meta.annotations.keys();
     causes.formats("metadata.labels", &formats::QUALIFIED_NAME, labels.map(String::as_str));
     causes.formats("metadata.annotations", &formats::KEY, annotations.map(String::as_str));
 
-    let bytes: usize = meta
-        .annotations
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
-    causes.add_if(
-        bytes > MAX_ANNOTATION_BYTES,
-        "metadata.annotations",
-        "have more than 256 KiB",
-    );
+    if !annotations_fit(meta) {
+        let message = if annotation_bytes(meta, Some(LAST_APPLIED)) > MAX_ANNOTATION_BYTES {
+            "have more than 256 KiB".to_owned()
+        } else {
+            format!(
+                "have more than 256 KiB with the copy of the manifest that apply adds as {LAST_APPLIED}: use --server-side, \
+                 which needs no copy"
+            )
+        };
+        causes.add("metadata.annotations", message);
+    }
 
     let field = "metadata.ownerReferences";
     let owners = || meta.owner_references.iter();

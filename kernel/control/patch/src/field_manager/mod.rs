@@ -118,6 +118,10 @@ impl<V: CustomVersion> Apply<'_, V> {
             // A later client-side apply removes fields by this annotation.
             let annotations = &mut next.metadata.annotations;
             annotations.insert(LAST_APPLIED.to_owned(), manifest.to_string());
+            // As in Kubernetes, a manifest that has outgrown the annotation can still be applied.
+            if !sampan_kinds::client_rules::annotations_fit(&next.metadata) {
+                next.metadata.annotations.remove(LAST_APPLIED);
+            }
         }
         Ok(next)
     }
