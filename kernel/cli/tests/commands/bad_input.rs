@@ -270,3 +270,23 @@ fn huge_values_and_keys_get_their_errors() {
         "{error}"
     );
 }
+
+#[test]
+fn a_change_that_makes_an_object_too_large_names_it() {
+    let stage = TestServer::new();
+    stage.ok("create deployment web --image=web:1 --replicas=0");
+    let add = |name: &str| {
+        let container = format!(
+            r#"{{"name": "{name}", "image": "i", "args": ["{}"]}}"#,
+            "x".repeat(900_000)
+        );
+        let patch = format!(r#"{{"spec": {{"template": {{"spec": {{"containers": [{container}]}}}}}}}}"#);
+        stage.run(&format!(
+            "patch deploy/web --patch-file {}",
+            stage.file("patch.json", &patch)
+        ))
+    };
+    assert_eq!(add("a").code, 0);
+    let error = add("b").err;
+    assert!(error.contains("deployments.apps \"web\": the object has "), "{error}");
+}

@@ -10,7 +10,7 @@ use crate::{offload::offload, request_span};
 use futures::FutureExt;
 use sampan_admission::Request;
 use sampan_api::{
-    ApiError, Object, Reason,
+    ApiError, Key, Object, Reason,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
 };
@@ -115,8 +115,10 @@ impl Writer {
             .get(&change.key)
             .map_or(0, |stored| stored.weight());
         let next = |stored: &Object| next(stored).map(T::into);
+        let key = change.key.clone();
         // `next` is passed as `dyn`, so the large future is compiled and type-checked once, not for each caller.
-        offload(bytes, self.change_by(who, change, &next).boxed()).await
+        let written = offload(bytes, self.change_by(who, change, &next).boxed()).await;
+        written.map_err(|error| name_if_too_large(&key, error))
     }
 
     async fn change_by(
@@ -193,6 +195,14 @@ impl Writer {
         }
         Ok(())
     }
+}
+
+/// Adds the object to an error about a size. The checks of sizes see only a text, and a command may change many objects.
+fn name_if_too_large(key: &Key, mut error: ApiError) -> ApiError {
+    if error.reason == Reason::TooLarge && !error.message.contains(&format!("\"{}\"", key.name)) {
+        error.message = format!("{key}: {}", error.message);
+    }
+    error
 }
 
 /// Gives `next` the stored fields that it omits or may not change. Returns the stored object as admission sees it.
