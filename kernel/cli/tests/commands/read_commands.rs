@@ -315,3 +315,24 @@ fn a_pod_beyond_the_limits_of_schedulers_gets_a_warning() {
         done.err
     );
 }
+
+#[test]
+fn sorting_needs_an_object_with_the_field() {
+    let stage = TestServer::new();
+    let get = |what: &str| format!("get {what} --sort-by=.metadata.nmae");
+    stage.ok(&get("secrets -o name"));
+
+    stage.ok("create secret generic a");
+    for what in ["secrets", "secret a", "secret a -o name"] {
+        stage.ok(&get(what));
+    }
+    stage.refused(&get("secrets -o name"));
+
+    stage.ok("create secret generic b --from-literal=k=v");
+    let error = stage.refused(&get("secrets"));
+    assert!(error.contains("any field with path \".metadata.nmae\""), "{error}");
+    assert_eq!(
+        stage.ok("get secrets -o name --sort-by=.data.k"),
+        "secret/a\nsecret/b\n"
+    );
+}

@@ -57,8 +57,8 @@ pub struct GetArgs {
     #[arg(short = 'L', long, value_name = "KEY", value_delimiter = ',')]
     label_columns: Vec<String>,
     /// Sort the list by this field, as in .metadata.creationTimestamp
-    #[arg(long, value_name = "PATH", value_parser = jsonpath::Path::parse)]
-    sort_by: Option<jsonpath::Path>,
+    #[arg(long, value_name = "PATH", value_parser = SortBy::parse)]
+    sort_by: Option<SortBy>,
     /// After listing the requested objects, watch for changes
     #[arg(short = 'w', long)]
     watch: bool,
@@ -73,6 +73,47 @@ pub struct GetArgs {
     ignore_not_found: bool,
     #[command(flatten)]
     pub contexts: ContextSelection,
+}
+
+/// The path of `--sort-by`, with its text for errors.
+#[derive(Clone, Debug)]
+struct SortBy {
+    text: String,
+    path: jsonpath::Path,
+}
+
+impl SortBy {
+    fn parse(text: &str) -> Result<Self, jsonpath::ParseError> {
+        Ok(SortBy {
+            text: text.to_owned(),
+            path: jsonpath::Path::parse(text)?,
+        })
+    }
+
+    fn key(&self, doc: &Doc) -> SortKey {
+        self.path.find(&doc.value).first().map(|value| (*value).clone())
+    }
+
+    fn sort(&self, docs: &mut [Doc]) {
+        docs.sort_by_cached_key(|doc| Rank::of(self.key(doc).as_ref()));
+    }
+
+    /// Checks that some object of a list has the field, unless the list is empty.
+    fn check(&self, docs: &[Doc]) -> Result<()> {
+        if docs.is_empty() || docs.iter().any(|doc| self.key(doc).is_some()) {
+            return Ok(());
+        }
+        let message = format!(
+            "couldn't find any field with path {:?} in the list of objects",
+            self.text
+        );
+        // The objects of another context may have it.
+        if merged::is_active() {
+            terminal::warn(&message);
+            return Ok(());
+        }
+        bail!("{message}: `sampan explain` lists the fields")
+    }
 }
 
 pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
@@ -124,8 +165,8 @@ pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
         }
     }
 
-    if let Some(path) = &args.sort_by {
-        groups.iter_mut().for_each(|(_, docs)| sort(docs, path));
+    if let Some(sort_by) = &args.sort_by {
+        groups.iter_mut().for_each(|(_, docs)| sort_by.sort(docs));
     }
     // After an error, "No resources found" would be misleading.
     if errors.failed() && groups.iter().all(|(_, docs)| docs.is_empty()) {
@@ -147,12 +188,23 @@ async fn show(
     if !format.is_table() {
         let docs = groups.into_iter().flat_map(|(_, docs)| docs);
         let docs = Vec::from_iter(docs.map(|doc| args.visible(doc)));
+        // As in kubectl, a named object is no list.
+        if let Some(sort_by) = args.sort_by.as_ref().filter(|_| !single) {
+            sort_by.check(&docs)?;
+        }
         match docs.as_slice() {
             [] if single && !merged::is_active() => {}
             [only] if single && !merged::is_active() => print!("{}", format.one(only)?),
             docs => merged::list(&format, docs, !args.no_headers, args.sort_keys(docs))?,
         }
         return Ok(());
+    }
+
+    if let Some(sort_by) = &args.sort_by {
+        // As in kubectl, a table of one row needs no order.
+        for (_, docs) in groups.iter().filter(|(_, docs)| docs.len() > 1) {
+            sort_by.check(docs)?;
+        }
     }
 
     let mut first = true;
@@ -208,7 +260,7 @@ impl GetArgs {
     }
 
     fn sort_keys(&self, docs: &[Doc]) -> Vec<SortKey> {
-        let keys = |path: &jsonpath::Path| docs.iter().map(|doc| sort_key(doc, path)).collect::<Vec<_>>();
+        let keys = |sort_by: &SortBy| docs.iter().map(|doc| sort_by.key(doc)).collect::<Vec<_>>();
         self.sort_by.as_ref().map(keys).unwrap_or_default()
     }
 
@@ -234,14 +286,6 @@ fn listing(kind: &KindInfo, docs: &[Doc], table_options: &TableOptions, now: Mom
         table.row(table::cells(doc, "", table_options, now));
     }
     table
-}
-
-fn sort(docs: &mut [Doc], path: &jsonpath::Path) {
-    docs.sort_by_cached_key(|doc| Rank::of(sort_key(doc, path).as_ref()));
-}
-
-fn sort_key(doc: &Doc, path: &jsonpath::Path) -> SortKey {
-    path.find(&doc.value).first().map(|value| (*value).clone())
 }
 
 /// Prints the changes of a watch.
@@ -298,7 +342,7 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
             WatchEvent::Restarted => continue,
             WatchEvent::Synced(_) => {
                 if let Some(mut docs) = gathered.take() {
-                    args.sort_by.iter().for_each(|path| sort(&mut docs, path));
+                    args.sort_by.iter().for_each(|sort_by| sort_by.sort(&mut docs));
                     let added: Vec<_> = docs.iter().map(|doc| ("ADDED", doc)).collect();
                     lines.print(&added, args.sort_keys(&docs))?;
                     merged::listed();
