@@ -79,6 +79,7 @@ fn users_work_in_containers() {
     terminals(&cluster);
     attaching(&cluster);
     copying(&cluster);
+    interrupted_upload(&cluster);
     stalled_connections(&cluster);
     new_containers::run(&cluster);
     new_containers::ephemeral(&mut cluster);
@@ -209,4 +210,19 @@ fn copying(cluster: &Cluster) {
     refused(cluster, &format!("cp web:/nope {at}/nope"), "No such file");
     refused(cluster, &format!("cp {file} web:/nope/file"), "No such file");
     assert!(!home.join("nope").exists());
+    let named = "cannot copy /tmp/typo from container main of pod default/web";
+    refused(cluster, &format!("cp web:/tmp/typo {at}/nope"), named);
+}
+
+/// Replaces the container's `tar` with one that never finishes, so that the signal cannot come too late.
+fn interrupted_upload(cluster: &Cluster) {
+    let stall = r"busybox rm /bin/tar && busybox printf '#!/bin/sh\necho unpacking; exec sleep 900\n' >/bin/tar && busybox chmod +x /bin/tar";
+    assert_eq!(script(cluster, "exec web", stall).code, 0);
+
+    let file = cluster.file("upload", "new");
+    let mut client = Client::on_terminal(cluster, &format!("cp {file} web:/tmp/db"));
+    client.expect("unpacking");
+    client.signal(Signal::TERM);
+    client.expect("the copy to /tmp/db in container main of pod default/web is incomplete: partial files");
+    assert_eq!(client.exit_code(), 143);
 }

@@ -1,4 +1,5 @@
 //! `cp`: copies files to and from a container, as an archive for the container's `tar`.
+use super::exec::report;
 use crate::{
     remote::{
         self, End, Streams, pods,
@@ -6,12 +7,13 @@ use crate::{
     },
     targets,
 };
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use sampan_api::Reason;
 use sampan_manifests::doc::{Doc, text};
 use sampan_session::{Session, failure};
 use std::{
+    fmt, fs,
     io::{self, BufWriter, Write},
     path::{Component, MAIN_SEPARATOR, Path, PathBuf},
     process::ExitCode,
@@ -83,11 +85,22 @@ pub async fn run(args: CpArgs, session: &Session) -> Result<ExitCode> {
     let container = Container { pod, name, session };
     // The archive's reader may end first, and its error must be reported.
     sampan_system::process::ignore_sigpipe();
-    let end = match from.pod {
-        Some(_) => container.download(&from.path, to.path.into()).await?,
-        None => container.upload(&from.path, &to.path, args.no_preserve).await?,
-    };
-    Ok(super::exec::report(end))
+    match from.pod {
+        Some(_) => container.download(&from.path, to.path.into()).await,
+        None => container.upload(&from.path, &to.path, args.no_preserve).await,
+    }
+}
+
+/// Returns the path of a local file or directory, without links.
+fn resolve_source(from: &str) -> Result<PathBuf> {
+    let unreadable = || format!("cannot read {from}");
+    // An archive states the size of a file before its content, and a stream has none.
+    let found = fs::metadata(from).with_context(unreadable)?;
+    ensure!(
+        found.is_file() || found.is_dir(),
+        "{from} is neither a file nor a directory: to copy a stream, pipe it into `sampan exec -i POD -- sh -c 'cat >FILE'`"
+    );
+    fs::canonicalize(from).with_context(unreadable)
 }
 
 /// Splits a path with slashes into a directory and a name in it. The name is `.` if the path ends in none, or in `/.`.
@@ -107,6 +120,18 @@ struct Container<'a> {
     session: &'a Session,
 }
 
+impl fmt::Display for Container<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "container {} of pod {}/{}",
+            self.name,
+            self.pod.namespace(),
+            self.pod.name()
+        )
+    }
+}
+
 impl Container<'_> {
     async fn exec(&self, args: &[&str], streams: Streams) -> Result<End> {
         let command = args.iter().map(|arg| (*arg).to_owned()).collect();
@@ -114,14 +139,13 @@ impl Container<'_> {
         end.with_context(|| format!("cannot copy with the container's `{}`", args[0]))
     }
 
-    async fn upload(&self, from: &str, to: &str, no_preserve: bool) -> Result<End> {
-        let unreadable = format!("cannot read {from}");
-        let source = std::fs::canonicalize(from).context(unreadable.clone())?;
+    async fn upload(&self, from: &str, to: &str, no_preserve: bool) -> Result<ExitCode> {
+        let source = resolve_source(from)?;
 
         let is_directory = (to.ends_with('/') && !source.is_dir()) || {
             let tested = self.exec(&["test", "-d", to], Streams::new(None, io::sink())).await;
             match tested {
-                Ok(end @ (End::Interrupted(_) | End::Exited(129..))) => return Ok(end),
+                Ok(end @ (End::Interrupted(_) | End::Exited(129..))) => return Ok(report(end)),
                 Ok(end) => end == End::Exited(0),
                 // If the container has no program `test`, the destination counts as the new name, not as a directory.
                 Err(error) if failure::reason(&error) == Some(Reason::BadRequest) => false,
@@ -139,11 +163,34 @@ impl Container<'_> {
             command.extend(["--no-same-permissions", "--no-same-owner"]);
         }
 
+        let code = match self.send(source, name, &command).await {
+            Ok(End::Exited(0)) => return Ok(ExitCode::SUCCESS),
+            Ok(end) => report(end),
+            Err(error) => {
+                // A `tar` that was refused has written nothing.
+                if matches!(failure::reason(&error), Some(Reason::BadRequest | Reason::Forbidden)) {
+                    return Err(error);
+                }
+                failure::print_error(&error);
+                ExitCode::FAILURE
+            }
+        };
+
+        // `tar` writes in place. A temporary name would need `mv` and `rm`, which the container may lack.
+        failure::print_error(&anyhow!(
+            "the copy to {to} in {self} is incomplete: partial files may have replaced the old ones, so copy again before you use them"
+        ));
+        Ok(code)
+    }
+
+    /// Runs `command` with an archive as its input, which has `source` under `name`.
+    async fn send(&self, source: PathBuf, name: String, command: &[&str]) -> Result<End> {
+        let unreadable = format!("cannot read {}", source.display());
         let (reader, writer) = io::pipe()?;
         sampan_system::enlarge_pipe(&writer);
         let packed = spawn_blocking(move || pack(&source, &name, writer));
         let end = self
-            .exec(&command, Streams::new(Some(Box::new(reader)), io::stderr()))
+            .exec(command, Streams::new(Some(Box::new(reader)), io::stderr()))
             .await?;
 
         match packed.await? {
@@ -153,7 +200,7 @@ impl Container<'_> {
         }
     }
 
-    async fn download(&self, from: &str, to: PathBuf) -> Result<End> {
+    async fn download(&self, from: &str, to: PathBuf) -> Result<ExitCode> {
         let (directory, name) = split(from);
         // A name that begins with a dash must not become a flag.
         let member = if name.starts_with('-') {
@@ -172,7 +219,14 @@ impl Container<'_> {
             .await;
         match (unpacked.await??, end?) {
             (0, End::Exited(0)) => bail!("nothing was copied: {from} is neither a file nor a directory"),
-            (_, end) => Ok(end),
+            (_, End::Exited(0)) => Ok(ExitCode::SUCCESS),
+            (copied, end) => {
+                // The message of `tar` names neither the directory nor the pod.
+                let code = report(end);
+                let extent = if copied == 0 { "" } else { "all of " };
+                failure::print_error(&anyhow!("cannot copy {extent}{from} from {self}"));
+                Ok(code)
+            }
         }
     }
 }
@@ -194,6 +248,17 @@ fn pack(source: &Path, name: &str, out: impl Write) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_pipe_is_refused_with_the_command_that_copies_it() {
+        use std::os::fd::AsRawFd;
+        let (reader, _writer) = io::pipe().unwrap();
+        let path = format!("/dev/fd/{}", reader.as_raw_fd());
+        let error = resolve_source(&path).unwrap_err().to_string();
+        assert!(error.contains("neither a file nor a directory"), "{error}");
+        assert!(error.contains("exec -i POD -- sh -c 'cat >FILE'"), "{error}");
+    }
 
     #[test]
     fn paths_in_containers_are_split_at_slashes_only() {
