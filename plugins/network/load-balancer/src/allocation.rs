@@ -1,6 +1,6 @@
 //! Allocates addresses of the pools to Services: one for each address family.
 use crate::{
-    LoadBalancer, addresses, age, families, nodes,
+    LoadBalancer, addresses, age, families, nodes, others,
     pools::{DEFAULT, Pool},
     ranges, requests, sharing,
 };
@@ -79,64 +79,131 @@ impl LoadBalancer {
         }
         Ok(())
     }
-}
 
-/// Returns for each family the requested address, the Service's present one, one that it may share, or the first free one.
-pub fn allocate(
-    plan: &mut Plan,
-    service: &Object,
-    others: &[Object],
-    pools: &[&Pool],
-    nodes: &[Object],
-) -> Result<BTreeSet<IpAddr>, String> {
-    let known = addresses(service);
-    let families = families(service);
-    let mut taken = taken(service, &known, others);
-    let announced = Vec::from_iter(pools.iter().copied().filter(|pool| pool.is_announced));
-    if !announced.is_empty() {
-        let of_nodes = nodes::all_addresses(nodes)
-            .into_iter()
-            .filter(|address| contains(&announced, *address));
-        taken.extend(of_nodes.map(|address| (address, "a node".to_owned())));
-    }
-
-    for other in others.iter().filter(|other| !addresses(other).is_disjoint(&known)) {
-        if age(other) > age(service) && sharing::obstacle(service, other).is_some() {
-            plan.requeue_after(&other.key, 0);
+    /// Returns for each family the requested address, the Service's present one, one that it may share, or the first free one.
+    pub fn allocate(
+        &self,
+        plan: &mut Plan,
+        service: &Object,
+        pools: &[&Pool],
+        nodes: &[Object],
+        snapshot: &dyn Snapshot,
+    ) -> Result<BTreeSet<IpAddr>, String> {
+        let known = addresses(service);
+        let families = families(service);
+        let others = self.users(service, &(&known | &requests::parsed(service)), snapshot);
+        let mut taken = taken(service, &known, &others);
+        let announced = Vec::from_iter(pools.iter().copied().filter(|pool| pool.is_announced));
+        if !announced.is_empty() {
+            let of_nodes = nodes::all_addresses(nodes)
+                .into_iter()
+                .filter(|address| contains(&announced, *address));
+            taken.extend(of_nodes.map(|address| (address, "a node".to_owned())));
         }
-    }
 
-    let mut preferred = requested(plan, service, pools, &families, &taken)?;
-    let partners = others
-        .iter()
-        .filter(|other| sharing::obstacle(service, other).is_none());
-    preferred.extend(known.into_iter().chain(partners.flat_map(addresses)));
-    preferred.retain(|address| contains(pools, *address) && !taken.contains_key(address));
-    let reserved = taken
-        .into_keys()
-        .chain(others.iter().flat_map(requests::parsed))
-        .collect();
-
-    let mut given = BTreeSet::new();
-    let mut missing = Vec::new();
-    for is_v6 in families {
-        let has = preferred.iter().copied().find(|address| address.is_ipv6() == is_v6);
-        match has.or_else(|| pools.iter().find_map(|pool| pool.free(is_v6, &reserved))) {
-            Some(address) => drop(given.insert(address)),
-            None => missing.push(is_v6),
+        for other in others.iter().filter(|other| !addresses(other).is_disjoint(&known)) {
+            if age(other) > age(service) && sharing::obstacle(service, other).is_some() {
+                plan.requeue_after(&other.key, 0);
+            }
         }
+
+        let mut preferred = requested(plan, service, pools, &families, &taken)?;
+        preferred.extend(known);
+        preferred.retain(|address| contains(pools, *address) && !taken.contains_key(address));
+
+        let mut given = BTreeSet::new();
+        let mut missing = Vec::new();
+        for is_v6 in families {
+            let has = preferred.iter().copied().find(|address| address.is_ipv6() == is_v6);
+            let shared = || self.shared(service, pools, is_v6, &taken, snapshot);
+            let free = || self.free(service, pools, is_v6, &taken, snapshot);
+            match has.or_else(shared).or_else(free) {
+                Some(address) => drop(given.insert(address)),
+                None => missing.push(is_v6),
+            }
+        }
+
+        let why = Vec::from_iter(missing.iter().map(|is_v6| lacks(pools, *is_v6))).join("; ");
+        if given.is_empty() {
+            return Err(why);
+        }
+        // With `PreferDualStack`, one family is enough.
+        let needs_all = crate::spec(service).ip_family_policy() == Some("RequireDualStack");
+        if missing.iter().any(|is_v6| needs_all || has_family(pools, *is_v6)) {
+            plan.warning(service, "AllocationFailed", why);
+        }
+        Ok(given)
     }
 
-    let why = Vec::from_iter(missing.iter().map(|is_v6| lacks(pools, *is_v6))).join("; ");
-    if given.is_empty() {
-        return Err(why);
+    /// Returns the other load balancers that have one of these addresses or are about to get it.
+    fn users(&self, service: &Object, wanted: &BTreeSet<IpAddr>, snapshot: &dyn Snapshot) -> Vec<Object> {
+        let mut found = others::by_address(service, wanted, snapshot);
+        found.extend(self.planned.services(wanted, snapshot));
+
+        let mut found = others::sorted(service, found);
+        self.planned.add_to(&mut found);
+        found
     }
-    // With `PreferDualStack`, one family is enough.
-    let needs_all = crate::spec(service).ip_family_policy() == Some("RequireDualStack");
-    if missing.iter().any(|is_v6| needs_all || has_family(pools, *is_v6)) {
-        plan.warning(service, "AllocationFailed", why);
+
+    /// Returns the first address of a family that all its users share with a Service.
+    fn shared(
+        &self,
+        service: &Object,
+        pools: &[&Pool],
+        is_v6: bool,
+        excluded: &Taken,
+        snapshot: &dyn Snapshot,
+    ) -> Option<IpAddr> {
+        if !has_family(pools, is_v6) {
+            return None;
+        }
+        let mut partners = sharing::partners(service, snapshot);
+        self.planned.add_to(&mut partners);
+
+        let mut seen = BTreeSet::new();
+        let mut offered = partners.iter().flat_map(addresses).filter(|address| {
+            address.is_ipv6() == is_v6
+                && contains(pools, *address)
+                && !excluded.contains_key(address)
+                && seen.insert(*address)
+        });
+        offered.find(|address| {
+            let users = self.users(service, &BTreeSet::from([*address]), snapshot);
+            !taken(service, &addresses(service), &users).contains_key(address)
+        })
     }
-    Ok(given)
+
+    /// Returns the first address of a family that no other Service has, requests or is about to get.
+    fn free(
+        &self,
+        service: &Object,
+        pools: &[&Pool],
+        is_v6: bool,
+        excluded: &Taken,
+        snapshot: &dyn Snapshot,
+    ) -> Option<IpAddr> {
+        if !has_family(pools, is_v6) {
+            return None;
+        }
+        let requested = requests::of_others(service, snapshot);
+        let search = || {
+            let planned = self.planned.all();
+            let is_taken = |address: &IpAddr| {
+                excluded.contains_key(address)
+                    || requested.contains(address)
+                    || planned.contains(address)
+                    || self.occupied.contains(*address, snapshot)
+            };
+            pools.iter().find_map(|pool| pool.free(is_v6, is_taken))
+        };
+
+        // Outdated memory must not make a pool seem exhausted.
+        search().or_else(|| {
+            self.occupied.clear();
+            self.planned.prune(snapshot);
+            search()
+        })
+    }
 }
 
 /// Returns the addresses that a Service requests and can get.

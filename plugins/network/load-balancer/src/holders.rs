@@ -1,7 +1,13 @@
 //! Decides which Service has a port of the nodes: the first that got it. Its status records each port as a condition,
 //! since the addresses there are gone while no node is ready or has an endpoint. The ingress of each node reads these
 //! conditions, too.
-use crate::{addresses, age, cordons, ingresses, planned::Planned, spec};
+use crate::{
+    addresses, age, cordons, ingresses, load_balancers,
+    others::{self, ADDRESS, CONDITION, EXTERNAL_IP, NODE_PORT, PORT},
+    planned::Planned,
+    spec,
+    waiting::{Cause, Waiting},
+};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Query, Snapshot},
@@ -89,11 +95,46 @@ fn held_by(service: &Object, of_nodes: &BTreeSet<IpAddr>) -> BTreeSet<Port> {
     &recorded & &wanted
 }
 
-fn other_services(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
-    let all = Query::all("services").only(&["metadata", "spec.type", "spec.ports", "spec.externalIPs", "status"]);
-    let mut all = snapshot.list(&all);
-    all.retain(|other| other.key != service.key);
-    all
+/// Returns the other Services that may hold a port of the nodes that a Service wants.
+fn rivals(service: &Object, planned: &Planned<Port>, snapshot: &dyn Snapshot) -> Vec<Object> {
+    let queries = |number: &str, protocol: &str| {
+        vec![
+            load_balancers().with_field(CONDITION, &format!("{PREFIX}{protocol}-{number}")),
+            load_balancers().with_field(PORT, number).having_field(ADDRESS),
+            Query::all("services")
+                .with_field(PORT, number)
+                .having_field(EXTERNAL_IP),
+            Query::all("services").with_field(NODE_PORT, number),
+        ]
+    };
+    let mut found = others::by_port(service, queries, snapshot);
+    found.extend(planned.services(&ports(service), snapshot));
+    others::sorted(service, found)
+}
+
+/// Returns the other Services that may have a port of a Service at one of these addresses.
+fn rivals_at(service: &Object, addresses: &BTreeSet<IpAddr>, snapshot: &dyn Snapshot) -> Vec<Object> {
+    let queries = |number: &str, _: &str| {
+        let with_port = || Query::all("services").with_field(PORT, number);
+        let mut queries = vec![with_port().with_field(CONDITION, cordons::CONDITION)];
+        for path in [ADDRESS, EXTERNAL_IP] {
+            queries.extend(
+                addresses
+                    .iter()
+                    .filter(|address| address.is_ipv4())
+                    .map(|address| with_port().with_field(path, &address.to_string())),
+            );
+            // An index compares text, and an IPv6 address has many spellings.
+            queries.extend(
+                addresses
+                    .iter()
+                    .any(IpAddr::is_ipv6)
+                    .then(|| with_port().having_field(path)),
+            );
+        }
+        queries
+    };
+    others::by_port(service, queries, snapshot)
 }
 
 /// Returns the ports that a Service keeps, and a message if someone else holds one that it wants.
@@ -102,6 +143,7 @@ pub fn check(
     service: &Object,
     nodes: &[Object],
     planned: &Planned<Port>,
+    waiting: &Waiting,
     snapshot: &dyn Snapshot,
 ) -> (BTreeSet<Port>, Option<String>) {
     let of_nodes = nodes.iter().flat_map(|node| NodeStatus::new(node.status()).addresses());
@@ -110,8 +152,7 @@ pub fn check(
     let new = &ports(service) - &held;
 
     let mut why = None;
-    let others = other_services(service, snapshot);
-    for (mut asked, other) in planned.of(&others).into_iter().zip(others) {
+    for other in rivals(service, planned, snapshot) {
         let theirs = held_by(&other, &of_nodes);
         let mut taken = &theirs & &new;
         // Two Services got the port at the same time.
@@ -119,7 +160,7 @@ pub fn check(
             taken.extend(&theirs & &held);
             held = &held - &theirs;
         }
-        asked.extend(node_ports(&other));
+        let mut asked = &planned.of(&other) | &node_ports(&other);
         if !external_addresses(&other).is_disjoint(&of_nodes) {
             asked.extend(ports(&other));
         }
@@ -127,11 +168,12 @@ pub fn check(
             plan.requeue_after(&service.key, RETRY_MS);
             taken.extend(&asked & &new);
         }
-        if let Some((number, protocol)) = taken.first() {
+        if let (None, Some((number, protocol))) = (&why, taken.first()) {
             let Key { namespace, name, .. } = &other.key;
-            why.get_or_insert(format!(
+            why = Some(format!(
                 "port {number}/{protocol} of the nodes is that of the Service {namespace}/{name}"
             ));
+            waiting.insert(service, Cause::Holder(other.key, other.revision));
         }
     }
 
@@ -183,7 +225,7 @@ pub fn check_external(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot
     }
 
     let wanted = ports(service);
-    let taken = other_services(service, snapshot).into_iter().find_map(|other| {
+    let taken = rivals_at(service, &own, snapshot).into_iter().find_map(|other| {
         let mut theirs = &addresses(&other) | &cordons::recorded(&other);
         if age(&other) < age(service) {
             theirs.extend(external_addresses(&other));

@@ -15,6 +15,8 @@ mod holders;
 mod ingresses;
 mod node_changes;
 mod nodes;
+mod occupied;
+mod others;
 mod planned;
 mod pools;
 mod ranges;
@@ -22,6 +24,7 @@ mod requests;
 mod rewrites;
 mod sharing;
 mod slices;
+mod waiting;
 
 use conditions::Conditions;
 use network_annotations::service::{EXCLUDED_NODE, PROXY, PROXY_INGRESS};
@@ -33,6 +36,7 @@ use sampan_sdk::{
     views::{LoadBalancerIngress, LoadBalancerStatus, NodeStatus, ServiceSpec, ServiceStatus},
 };
 use std::{collections::BTreeSet, net::IpAddr};
+use waiting::Cause;
 
 /// The resource of EndpointSlices.
 const SLICES: &str = "endpointslices.discovery.k8s.io";
@@ -47,6 +51,8 @@ pub struct LoadBalancer {
     rewrites: rewrites::Rewrites,
     planned: planned::Planned<IpAddr>,
     planned_ports: planned::Planned<holders::Port>,
+    occupied: occupied::Occupied,
+    waiting: waiting::Waiting,
 }
 
 impl Controller for LoadBalancer {
@@ -61,6 +67,8 @@ impl Controller for LoadBalancer {
         check_keys(config, &["pool", "pools", "requireClass"])?;
         self.requires_class = pools::flag(config, "requireClass", false)?;
         self.pools = pools::parse(config)?;
+        // What a Service lacks depends on the pools.
+        self.waiting = waiting::Waiting::default();
         Ok(())
     }
 
@@ -96,12 +104,14 @@ impl Controller for LoadBalancer {
                 let of_nodes = || self.node_changes.ingress_addresses(snapshot);
                 ingresses::ingress(&mut plan, &ingress, snapshot, of_nodes);
             }
-        } else if let Some(service) = snapshot.get(key) {
-            if !service.is_deleting() {
+        } else {
+            let service = snapshot.get(key);
+            self.planned.remove(key);
+            self.planned_ports.remove(key);
+            self.note_change(&mut plan, key, service.as_ref(), snapshot);
+            if let Some(service) = service.filter(|service| !service.is_deleting()) {
                 self.service(&mut plan, &service, snapshot, now_ms);
             }
-        } else {
-            self.wake_waiting(&mut plan, key, snapshot);
         }
 
         if *key == ingresses::service() {
@@ -151,11 +161,20 @@ impl LoadBalancer {
             plan.warning(service, "AllocationFailed", why.clone());
         }
 
+        let has_pool = !self.pools_for(service).is_empty();
+        if has_pool && self.waits(service, &given) {
+            self.waiting.insert(service, Cause::Pool);
+        }
+
         // A port beside others' may have become free. The former ports are not always recorded, so this is assumed.
-        let shares = self.pools_for(service).is_empty() || sharing::has_key(service);
-        let frees_port = shares && given == known && !self.waits(service);
-        if frees_port || !known.is_subset(&given) || !holders::recorded(service).is_subset(&conditions.held) {
-            self.wake_waiting(plan, &service.key, snapshot);
+        let is_at_rest = given == known && !self.waits(service, &known);
+        let drops_port = !holders::recorded(service).is_subset(&conditions.held);
+        if known.difference(&given).any(|address| self.pool_of(*address).is_some()) {
+            self.note_release(plan, &service.key, snapshot);
+        } else if is_at_rest && has_pool && sharing::has_key(service) {
+            self.wake_for_address(plan, &service.key, snapshot);
+        } else if (is_at_rest && !has_pool) || drops_port || !known.is_subset(&given) {
+            self.wake_unknown(plan, &service.key, snapshot);
         }
 
         if service.annotation(PROXY).is_some() && (given.is_empty() || !requests::parsed(service).is_subset(&given)) {
@@ -166,7 +185,7 @@ impl LoadBalancer {
         }
 
         let mut status = conditions.patch(service, now_ms);
-        if given != known {
+        if given != known || !is_canonical(service) {
             let one = |address: &IpAddr| LoadBalancerIngress::builder().ip(address.to_string()).ip_mode("VIP");
             let listed = wanted.is_ok().then(|| Vec::from_iter(given.iter().map(one)));
             status[ServiceStatus::LOAD_BALANCER] = LoadBalancerStatus::builder().ingress(listed).build();
@@ -191,9 +210,7 @@ impl LoadBalancer {
 
         let pools = self.pools_for(service);
         if !pools.is_empty() {
-            let mut others = others(service, snapshot);
-            self.planned.add_to(&mut others);
-            let given = allocation::allocate(plan, service, &others, &pools, nodes)?;
+            let given = self.allocate(plan, service, &pools, nodes, snapshot)?;
             self.planned.insert(service, &given - &addresses(service));
             let is_announced = |address: &&IpAddr| self.pool_of(**address).is_some_and(|pool| pool.is_announced);
             conditions.announced.extend(given.iter().filter(is_announced));
@@ -210,6 +227,7 @@ impl LoadBalancer {
             service,
             &mut conditions.held,
             &self.planned_ports,
+            &self.waiting,
             nodes,
             snapshot,
         )?;
@@ -228,7 +246,7 @@ impl LoadBalancer {
         }
         if status != json!({}) {
             plan.patch_status(service, status);
-            self.wake_waiting(plan, &service.key, snapshot);
+            self.note_release(plan, &service.key, snapshot);
         }
     }
 
@@ -251,25 +269,6 @@ impl LoadBalancer {
         if changes.ingress_addresses && ingresses::of_service(snapshot).is_none() {
             ingresses::wake(plan, snapshot);
         }
-    }
-
-    /// Reconciles the Services that lack an address, since one may have become free.
-    fn wake_waiting(&self, plan: &mut Plan, key: &Key, snapshot: &dyn Snapshot) {
-        let all = load_balancers().only(&["metadata", "spec.ipFamilies", "status"]);
-        for other in snapshot.list(&all) {
-            if other.key != *key && self.waits(&other) {
-                plan.requeue_after(&other.key, 0);
-            }
-        }
-    }
-
-    /// Returns whether a Service lacks an address: it has none, not a requested one, or not one for each of its families that its pools have.
-    fn waits(&self, service: &Object) -> bool {
-        let known = addresses(service);
-        let pools = self.pools_for(service);
-        let lacks = |is_v6| allocation::has_family(&pools, is_v6) && known.iter().all(|one| one.is_ipv6() != is_v6);
-        let is_missing = |asked: &IpAddr| self.pool_of(*asked).is_some() && !known.contains(asked);
-        known.is_empty() || requests::parsed(service).iter().any(is_missing) || families(service).into_iter().any(lacks)
     }
 }
 
@@ -298,16 +297,15 @@ fn addresses(service: &Object) -> BTreeSet<IpAddr> {
     listed.iter().filter_map(|one| one.ip().parse().ok()).collect()
 }
 
-fn load_balancers() -> Query {
-    Query::all("services").with_field("spec.type", "LoadBalancer")
+/// Returns whether the addresses of a Service are in the spelling by which other Services look them up.
+fn is_canonical(service: &Object) -> bool {
+    let listed = ServiceStatus::new(service.status()).load_balancer().ingress();
+    let is_respelled = |text: &str| text.parse().is_ok_and(|address: IpAddr| address.to_string() != text);
+    !listed.iter().any(|one| is_respelled(one.ip()))
 }
 
-/// Returns the other Services of the type LoadBalancer.
-fn others(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
-    let all = load_balancers().only(&["metadata", "spec", "status"]);
-    let mut all = snapshot.list(&all);
-    all.retain(|other| other.key != service.key);
-    all
+fn load_balancers() -> Query {
+    Query::all("services").with_field("spec.type", "LoadBalancer")
 }
 
 /// Returns a key that sorts Services by age, the oldest first.

@@ -5,8 +5,10 @@ use crate::{
     cordons::NodeAddresses,
     families,
     holders::{self, INSTEAD, Port, node_ports, ports},
+    others::{EXTERNAL_IP, NODE_PORT},
     planned::Planned,
     spec, takes_traffic,
+    waiting::Waiting,
 };
 use network_annotations::service::{EXCLUDED_NODE, PROXY};
 use sampan_sdk::{
@@ -26,11 +28,12 @@ pub fn addresses(
     service: &Object,
     held: &mut BTreeSet<Port>,
     planned: &Planned<Port>,
+    waiting: &Waiting,
     nodes: &[Object],
     snapshot: &dyn Snapshot,
 ) -> Result<NodeAddresses, String> {
     let wanted = ports(service);
-    let (kept, conflict) = holders::check(plan, service, nodes, planned, snapshot);
+    let (kept, conflict) = holders::check(plan, service, nodes, planned, waiting, snapshot);
     *held = kept;
     conflict.map_or(Ok(()), Err)?;
 
@@ -151,10 +154,10 @@ pub fn refused_by(node: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
     let status = NodeStatus::new(node.status());
     let mut found = Vec::new();
     for own in status.addresses() {
-        found.extend(with("spec.externalIPs", own.address()));
+        found.extend(with(EXTERNAL_IP, own.address()));
     }
     for own in status.daemon_endpoints().ports() {
-        found.extend(with("spec.ports.nodePort", &own.port().to_string()));
+        found.extend(with(NODE_PORT, &own.port().to_string()));
     }
 
     found.retain(|service| AskedPorts::of(service).is_some_and(|asked| asked.taken_by(node).is_some()));

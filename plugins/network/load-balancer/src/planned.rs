@@ -1,7 +1,7 @@
 //! Remembers the addresses and ports of plans that the snapshot does not show yet. The keys of one call share a snapshot, so their
 //! Services would all get the same free one, and clients would reach another's until that was corrected.
 use sampan_sdk::{
-    controller::{Key, Object},
+    controller::{Key, Object, Snapshot},
     views::{LoadBalancerIngress, LoadBalancerStatus, Service, ServiceStatus},
 };
 use std::{
@@ -19,31 +19,49 @@ impl<T> Default for Planned<T> {
     }
 }
 
-impl<T: Clone> Planned<T> {
+impl<T: Clone + Ord> Planned<T> {
     pub fn insert(&self, service: &Object, new: BTreeSet<T>) {
         if !new.is_empty() {
             self.0.borrow_mut().insert(service.key.clone(), (service.revision, new));
         }
     }
 
-    /// Returns a set for each of these Services, and forgets those of all other Services and revisions.
-    pub fn of(&self, services: &[Object]) -> Vec<BTreeSet<T>> {
-        let mut before = self.0.take();
-        let of = |service: &Object| match before.remove(&service.key) {
-            Some((revision, new)) if revision == service.revision => {
-                self.insert(service, new.clone());
-                new
-            }
+    pub fn remove(&self, key: &Key) {
+        self.0.borrow_mut().remove(key);
+    }
+
+    /// Forgets the plans of the Services that have changed since.
+    pub fn prune(&self, snapshot: &dyn Snapshot) {
+        let mut all = self.0.borrow_mut();
+        all.retain(|key, (revision, _)| snapshot.get(key).is_some_and(|service| service.revision == *revision));
+    }
+
+    /// Returns what is planned for this revision of a Service.
+    pub fn of(&self, service: &Object) -> BTreeSet<T> {
+        match self.0.borrow().get(&service.key) {
+            Some((revision, new)) if *revision == service.revision => new.clone(),
             _ => BTreeSet::new(),
-        };
-        services.iter().map(of).collect()
+        }
+    }
+
+    /// Returns what is planned for any revision of any Service.
+    pub fn all(&self) -> BTreeSet<T> {
+        self.0.borrow().values().flat_map(|(_, new)| new).cloned().collect()
+    }
+
+    /// Returns the Services for which one of these was planned.
+    pub fn services(&self, wanted: &BTreeSet<T>, snapshot: &dyn Snapshot) -> Vec<Object> {
+        let all = self.0.borrow();
+        let found = all.iter().filter(|(_, (_, new))| !new.is_disjoint(wanted));
+        found.filter_map(|(key, _)| snapshot.get(key)).collect()
     }
 }
 
 impl Planned<IpAddr> {
     /// Adds the planned addresses to the statuses of these Services.
     pub fn add_to(&self, services: &mut [Object]) {
-        for (new, service) in self.of(services).into_iter().zip(services) {
+        for service in services {
+            let new = self.of(service);
             if !new.is_empty() {
                 let all = &crate::addresses(service) | &new;
                 let listed = all

@@ -1,7 +1,7 @@
 //! The pools of addresses in the plugin's configuration.
 use crate::ranges::Ranges;
 use sampan_sdk::{Value, check_keys};
-use std::{collections::BTreeSet, net::IpAddr};
+use std::net::IpAddr;
 
 /// The name of the pool in the key `pool`.
 pub const DEFAULT: &str = "default";
@@ -31,10 +31,10 @@ impl Pool {
     }
 
     /// Returns the first free address of a family.
-    pub fn free(&self, is_v6: bool, taken: &BTreeSet<IpAddr>) -> Option<IpAddr> {
+    pub fn free(&self, is_v6: bool, is_taken: impl Fn(&IpAddr) -> bool) -> Option<IpAddr> {
         // On most links these are the network's own address, and that for broadcasts.
         let is_edge = |address: &IpAddr| matches!(address, IpAddr::V4(v4) if [0, 255].contains(&v4.octets()[3]));
-        let is_taken = |address: &IpAddr| taken.contains(address) || (self.is_announced && is_edge(address));
+        let is_taken = |address: &IpAddr| is_taken(address) || (self.is_announced && is_edge(address));
         self.ranges.free(is_v6, is_taken)
     }
 }

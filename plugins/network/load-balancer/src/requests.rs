@@ -1,6 +1,7 @@
 //! Reads the addresses and restrictions that a Service requests, in its spec or in annotations for other load balancers.
+use crate::{load_balancers, others};
 use network_annotations::{Meaning, list, service};
-use sampan_sdk::controller::{Object, Plan};
+use sampan_sdk::controller::{Object, Plan, Snapshot};
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// The field of the spec with a requested address.
@@ -16,6 +17,19 @@ pub fn addresses(service: &Object) -> impl Iterator<Item = (&'static str, &str)>
 /// Returns the valid ones of the requested addresses.
 pub fn parsed(service: &Object) -> BTreeSet<IpAddr> {
     addresses(service).filter_map(|(_, text)| text.parse().ok()).collect()
+}
+
+/// Returns the addresses that the other load balancers request.
+pub fn of_others(service: &Object, snapshot: &dyn Snapshot) -> BTreeSet<IpAddr> {
+    let paths = service::ADDRESSES
+        .map(others::annotation)
+        .into_iter()
+        .chain([format!("spec.{FIELD}")]);
+    let queries = paths.map(|path| load_balancers().having_field(&path));
+    others::find(service, queries, snapshot)
+        .iter()
+        .flat_map(parsed)
+        .collect()
 }
 
 /// Returns a message if a Service must get no address.

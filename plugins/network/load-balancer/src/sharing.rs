@@ -1,10 +1,13 @@
 //! Decides whether two Services may have the same address of a pool, by the annotations of MetalLB, Cilium and kube-vip.
-use crate::holders::ports;
+use crate::{holders::ports, load_balancers, others};
 use network_annotations::{
     list,
     service::{CILIUM_NAMESPACES, CILIUM_SHARING, KUBE_VIP_ADDRESSES, METALLB_SHARING},
 };
-use sampan_sdk::{Value, controller::Object};
+use sampan_sdk::{
+    Value,
+    controller::{Object, Query, Snapshot},
+};
 
 /// Returns the first of these annotations that a Service has.
 pub fn annotation<'a>(service: &'a Object, keys: &[&str]) -> Option<&'a str> {
@@ -24,6 +27,26 @@ fn key<'a>(service: &'a Object, namespace: &str) -> Option<&'a str> {
 
 pub fn has_key(service: &Object) -> bool {
     key(service, &service.key.namespace).is_some()
+}
+
+/// Returns the other load balancers whose address a Service may have.
+pub fn partners(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
+    let queries = match key(service, &service.key.namespace) {
+        None => Vec::new(),
+        Some("") => vec![Query {
+            namespace: Some(service.key.namespace.clone()),
+            ..load_balancers().having_field(&others::annotation(KUBE_VIP_ADDRESSES))
+        }],
+        Some(key) => {
+            let names = METALLB_SHARING.iter().chain(&CILIUM_SHARING);
+            names
+                .map(|name| load_balancers().with_field(&others::annotation(name), key))
+                .collect()
+        }
+    };
+    let mut found = others::find(service, queries, snapshot);
+    found.retain(|other| obstacle(service, other).is_none());
+    found
 }
 
 /// Returns why a Service cannot have the address of another.
