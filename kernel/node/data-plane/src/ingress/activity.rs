@@ -29,7 +29,7 @@ pub struct ActivityTimer {
     reads: AtomicU32,
     /// The lowest limit, in seconds.
     min_idle_seconds: AtomicU64,
-    /// The source of the transfer has ended with an error.
+    /// The transfer was cut off.
     has_failed: AtomicBool,
 }
 
@@ -83,7 +83,7 @@ impl ActivityTimer {
     }
 }
 
-/// A connection that records its progress.
+/// A connection that records its progress. If its timer has failed, dropping it resets the connection.
 #[derive(Debug)]
 pub struct TrackedStream {
     stream: TcpStream,
@@ -101,6 +101,14 @@ impl TrackedStream {
             self.activity.moved();
         }
         result
+    }
+}
+
+impl Drop for TrackedStream {
+    fn drop(&mut self) {
+        if self.activity.has_failed() {
+            let _ = self.stream.set_zero_linger();
+        }
     }
 }
 

@@ -63,7 +63,7 @@ impl Body {
         Body::new(Content::Received(body))
     }
 
-    /// Creates a body from one that goes to a filter or comes from it.
+    /// Creates a body from a boxed one, such as that of a filter.
     pub fn filtered(body: FilterBody) -> Self {
         Body::new(Content::Filtered(body))
     }

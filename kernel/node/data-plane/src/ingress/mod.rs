@@ -37,6 +37,7 @@ mod http1;
 mod http1_connection;
 mod http1_decoder;
 mod http2;
+mod linger;
 mod listener;
 mod metrics;
 mod mirror;

@@ -11,7 +11,7 @@ use super::{
     error_response::{self, OwnResponse},
     forward::Forwarding,
     forward_error::ForwardError,
-    headers, http1,
+    headers, http1, linger,
     metrics::IngressCounter,
     nginx_defaults,
     observed_body::observed,
@@ -67,6 +67,7 @@ impl Proxy {
         let _begun = self.metrics.begun();
         let routing = self.routing.read().clone();
         let (mut head, incoming) = request.into_parts();
+        let body = linger::request_body(incoming, head.version, self, client);
         let named = headers::named_client(&head.headers, client.address, &self.settings.trusted_proxies);
         let mut line = self.access_log.begin(&head, named.unwrap_or(client.address));
         let is_grpc = headers::is_grpc(&head);
@@ -84,7 +85,7 @@ impl Proxy {
                     line.route = Some(route.entry.name.clone());
                 }
 
-                let mut request = Request::from_parts(head, Body::passed(incoming));
+                let mut request = Request::from_parts(head, body);
                 let pending = Pending {
                     failures: &self.failures,
                     route,

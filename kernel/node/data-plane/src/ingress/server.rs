@@ -1,9 +1,12 @@
 //! Serves HTTP on a client's connection.
 //!
 //! Keeps the invariants I5 and I9 of `docs/internals/networking.md`.
-use super::{certificates::Version, client::ClientInfo, head_timer::HeadTimer, metrics::IngressCounter, state::Proxy};
+use super::{
+    body::Body, certificates::Version, client::ClientInfo, head_timer::HeadTimer, linger, metrics::IngressCounter,
+    state::Proxy,
+};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
-use http::Request;
+use http::{Request, Response, header};
 use hyper::{
     body::{Body as _, Incoming},
     service::service_fn,
@@ -19,20 +22,9 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
-};
 
 /// Time in which an idle connection may close properly.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The rest of a request is discarded for at most this time, and until the client is silent for this time.
-const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
-const LINGER_SILENCE: Duration = Duration::from_secs(5);
-
-/// The bytes that are discarded at a time.
-const LINGER_BUFFER: usize = 16 << 10;
 
 /// Buffer of a connection in each direction, in bytes.
 const BUFFER: usize = 64 << 10;
@@ -79,9 +71,16 @@ impl HttpConnection {
             (result, None)
         } else {
             let has_body = AtomicBool::new(false);
+            let ends_by_close = &AtomicBool::new(false);
             let service = service_fn(|request: Request<Incoming>| {
                 has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
-                proxy.answer(request, client).map(Ok::<_, Infallible>)
+                let lacks_chunks = request.version() == http::Version::HTTP_10;
+                proxy.answer(request, client).map(move |response| {
+                    if lacks_chunks && !has_length(&response) {
+                        ends_by_close.store(true, Ordering::Relaxed);
+                    }
+                    Ok::<_, Infallible>(response)
+                })
             });
             let mut settings = server::http1(proxy.timeouts.header);
             settings
@@ -93,12 +92,21 @@ impl HttpConnection {
                 .writev(true);
             let mut connection = settings.serve_connection(stream, service).with_upgrades();
             let served = Pin::new(&mut connection);
+            let mut is_overdue = false;
+            let deadline = deadline.map(|()| is_overdue = true);
             let result = server::drain_after(served, |one| one.graceful_shutdown(), closing, deadline).await;
+
+            // Only a reset tells the client that such a body is incomplete.
+            let must_reset = ends_by_close.load(Ordering::Relaxed) && (result.is_err() || is_overdue);
+            if must_reset {
+                client.activity.fail();
+            }
+
             let may_be_sending = result
                 .as_ref()
                 .map_or_else(hyper::Error::is_parse, |()| has_body.load(Ordering::Relaxed));
             let unread = connection.into_parts().map(|parts| parts.io.into_inner());
-            (result, unread.filter(|_| may_be_sending))
+            (result, unread.filter(|_| may_be_sending && !must_reset))
         };
 
         if let Err(error) = result {
@@ -108,24 +116,13 @@ impl HttpConnection {
             tracing::debug!(%error, "a connection ended early");
         }
         if let Some(stream) = unread {
-            Box::pin(linger(stream, client)).await;
+            Box::pin(linger::close(stream, client)).await;
         }
     }
 }
 
-/// Discards what a client still sends after the last response (RFC 9112, 9.6). Closing a socket with unread bytes resets the
-/// connection, and a client that sends its whole request before it reads would never see the response.
-async fn linger(mut stream: Connection, client: &ClientInfo) {
-    let discard = async {
-        let mut buffer = vec![0; LINGER_BUFFER];
-        let _ = stream.shutdown().await;
-        while let Ok(Ok(1..)) = timeout(LINGER_SILENCE, stream.read(&mut buffer)).await {}
-    };
-    tokio::select! {
-        _ = timeout(LINGER_TIMEOUT, discard) => {}
-        () = client.closing.cancelled() => {}
-        () = client.slot.holder.aborted.cancelled() => {}
-    }
+fn has_length(response: &Response<Body>) -> bool {
+    response.body().size_hint().exact().is_some() || response.headers().contains_key(header::CONTENT_LENGTH)
 }
 
 /// Returns once a connection must take no new requests.

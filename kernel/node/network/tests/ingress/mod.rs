@@ -4,6 +4,7 @@ mod actions;
 mod backends;
 mod client_certificates;
 mod connections;
+mod early_ends;
 mod entries;
 mod fixtures;
 mod hostile;

@@ -17,7 +17,7 @@ use std::{
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-fn issue(names: &[&str]) -> KeyPair {
+pub fn issue(names: &[&str]) -> KeyPair {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let made = rcgen::generate_simple_self_signed(names).unwrap();
     KeyPair {
@@ -27,7 +27,7 @@ fn issue(names: &[&str]) -> KeyPair {
 }
 
 /// Connects to a host name, and trusts a single certificate.
-async fn connect(
+pub async fn connect(
     ingress: &TestIngress,
     name: &str,
     trusted: &KeyPair,
