@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use futures::{StreamExt, stream};
-use sampan_api::{rpc, views::ContainerStatus};
+use sampan_api::{Reason, rpc, views::ContainerStatus};
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, WatchEvent, Watcher, failure};
 use serde::Deserialize;
@@ -158,7 +158,7 @@ impl Reader {
             self.chunks
                 .line(json!({"run": run, "error": failure::words(&error)}))
                 .await;
-            if is_final(&error) {
+            if is_final(&error) || failure::reason(&error) == Some(Reason::Expired) {
                 return;
             }
             sleep(RETRY_DELAY).await;

@@ -141,6 +141,62 @@ fn followed_logs_outlast_a_restart_and_a_rollout_and_end_with_their_pods() {
     cluster.finish();
 }
 
+#[test]
+fn a_resumed_log_finishes_its_run_or_tells_that_it_is_gone() {
+    if !have(&["busybox"]) || !is_root() {
+        return;
+    }
+    harness::network::isolate();
+    let listen = test_support::ports::reserve().unwrap().to_string();
+    let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &["--listen", &listen]);
+    cluster.load_busybox("busybox:1");
+
+    let flags = tempfile::tempdir().unwrap();
+    let first = "echo first; until [ -e /flags/crash ]; do sleep 0.1; done; echo fatal; exit 1";
+    let script = format!("if [ ! -e /flags/crash ]; then {first}; fi; echo second; {SLEEP}");
+    let mut pod = logging_pod("default", "web", &script);
+    pod["spec"]["volumes"] = json!([{"name": "flags", "hostPath": {"path": flags.path()}}]);
+    pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "flags", "mountPath": "/flags"}]);
+    apply(&cluster, &pod.to_string());
+    cluster.ok("wait --for=condition=Ready pod/web");
+
+    // A stopped follower resumes only when the test lets it.
+    let signal = |follower: &Running, name: &str| {
+        let mut kill = Command::new(find("busybox").unwrap());
+        kill.args(["kill", name, &follower.0.id().to_string()]);
+        assert!(kill.status().unwrap().success());
+    };
+    let [early, late] = ["early", "late"].map(|name| {
+        let (path, mut command) = (cluster.file(name, ""), sampan(cluster.dir.path()));
+        let file = File::create(&path).unwrap();
+        command.args(["logs", "-f", "web"]).stderr(file.try_clone().unwrap());
+        let follower = Running(command.stdout(file).spawn().unwrap());
+        test_support::until!(let text = fs::read_to_string(&path).unwrap(); text == "first\n", within TIMEOUT, every 20 ms, "{text}");
+        signal(&follower, "-STOP");
+        (follower, path)
+    });
+    let resume = |(mut follower, path): (Running, String)| {
+        signal(&follower, "-CONT");
+        let end = test_support::until!(let end = follower.0.try_wait().unwrap(); end.is_some(), within TIMEOUT, every 20 ms, "no end");
+        (end.unwrap().code(), fs::read_to_string(path).unwrap())
+    };
+
+    cluster.note();
+    cluster.kill();
+    cluster.again();
+    fs::write(flags.path().join("crash"), "").unwrap();
+    cluster.until("logs web", |log| log == "second\n");
+    assert_eq!(resume(early), (Some(0), "first\nfatal\n".to_owned()));
+
+    cluster.ok("delete pod web --now");
+    apply(&cluster, &pod.to_string());
+    cluster.until("logs web", |log| log == "second\n");
+    let (code, text) = resume(late);
+    assert_eq!(code, Some(1), "{text}");
+    assert!(text.contains("the rest of the log is gone"), "{text}");
+    cluster.finish();
+}
+
 fn logging_pod(namespace: &str, name: &str, script: &str) -> Value {
     PodManifest::named(name)
         .namespace(namespace)

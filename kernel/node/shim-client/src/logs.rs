@@ -137,8 +137,33 @@ impl Reader {
             let read = identity(reader.get_ref())?;
             let mut files = files(&self.path)?;
             let at = files.iter().position(|file| identity(file).ok() == Some(read));
+            if at.is_none() {
+                self.note_gap(reader.get_ref(), &mut out)?;
+            }
             self.newest = files.drain(at.map_or(0, |at| at + 1)..).next().map(buffered);
         }
+    }
+
+    /// Adds a line that tells of a gap after a removed file. Nothing shows whether the files after it were removed too.
+    fn note_gap(&mut self, removed: &File, out: &mut Vec<u8>) -> io::Result<()> {
+        self.partial.clear();
+        if std::mem::take(&mut self.mid_line) {
+            out.push(b'\n');
+        }
+
+        if self.wanted.timestamps {
+            let time = Timestamp::try_from(removed.metadata()?.modified()?).map_err(io::Error::other)?;
+            out.extend_from_slice(format!("{time:.9} ").as_bytes());
+        }
+
+        // With the searched text in it, the line passes the filter.
+        let lines = match self.wanted.grep.as_str() {
+            "" => "lines".to_owned(),
+            text => format!("lines with \"{text}\""),
+        };
+        let note = format!("[{lines} may be missing here: the log was rotated faster than it was read]\n");
+        out.extend_from_slice(note.as_bytes());
+        Ok(())
     }
 
     /// Adds the text of the next complete line to `out`. Returns false if there is none yet.
@@ -425,6 +450,35 @@ mod tests {
         more(&mut reader, &mut all);
         assert_eq!(all, b"one\ntwo\nthree\nfour\n");
         assert_eq!(read(&path, LogOptions::default()).as_bytes(), all);
+    }
+
+    #[test]
+    fn a_follower_whose_file_was_removed_is_told_of_the_gap() {
+        let note = "may be missing here: the log was rotated faster than it was read]";
+        for (grep, expected) in [
+            ("", format!("one\ncut\n[lines {note}\nnine\n")),
+            ("nine", format!("[lines with \"nine\" {note}\nnine\n")),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("0.log");
+            fs::write(&path, line(1, "F", "one") + &line(2, "P", "cut")).unwrap();
+            let wanted = LogOptions {
+                grep: grep.to_owned(),
+                ..LogOptions::default()
+            };
+
+            // This is called after the first read.
+            let alive = || {
+                fs::remove_file(&path).unwrap();
+                fs::write(&path, line(9, "F", "nine")).unwrap();
+                false
+            };
+            let (sink, mut chunks) = mpsc::channel(8);
+            send(Reader::new(path.clone(), wanted), true, alive, &sink).unwrap();
+
+            let all = Vec::from_iter(std::iter::from_fn(|| chunks.try_recv().ok()).flat_map(Result::unwrap));
+            assert_eq!(String::from_utf8(all).unwrap(), expected);
+        }
     }
 
     #[tokio::test]

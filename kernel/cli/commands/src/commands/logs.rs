@@ -116,6 +116,11 @@ impl LogSource {
         }
     }
 
+    /// Returns what all runs of the container have in common.
+    fn key(&self) -> String {
+        format!("{}/{}/{}", self.namespace, self.pod, self.container)
+    }
+
     fn label(&self, args: &LogsArgs) -> String {
         let name = format!("pod/{}/{}", self.pod, self.container);
         if args.all_namespaces {
@@ -141,7 +146,14 @@ pub async fn run(args: &LogsArgs, session: &Session) -> Result<()> {
         let mut names = containers(args, pod, false)?;
         // A search passes over containers that have no such log.
         names.retain(|name| !args.is_search() || has_log(pod, name, args.previous));
-        sources.extend(names.into_iter().map(|container| LogSource::new(pod, container)));
+        for container in names {
+            // A log that resumes must go on with the same run, even if the container has restarted meanwhile.
+            let latest = follow::runs(ContainerStatus::new(remote::pods::status(pod, &container))).pop();
+            sources.push(LogSource {
+                run: latest.filter(|_| args.follow && !args.previous),
+                ..LogSource::new(pod, container)
+            });
+        }
     }
     if args.follow {
         args.check_concurrency(sources.len())?;

@@ -4,6 +4,7 @@ use crate::failure;
 use anyhow::Result;
 use jiff::Timestamp;
 use sampan_api::{Reason, rpc};
+use sampan_output::terminal;
 use std::time::{Duration, Instant};
 use tonic::Streaming;
 
@@ -59,11 +60,23 @@ impl LogStream {
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         loop {
             match self.stream.message().await {
-                Ok(chunk) if self.request.follow => return Ok(chunk.map(|chunk| self.position.advance(&chunk.data))),
+                Ok(chunk) if self.request.follow => return Ok(chunk.map(|chunk| self.new_text(&chunk.data))),
                 Ok(chunk) => return Ok(chunk.map(|chunk| chunk.data.into())),
                 Err(status) => self.resume(self.session.error(status)).await?,
             }
         }
+    }
+
+    /// Returns the new text in a chunk, and warns of a gap before it.
+    fn new_text(&mut self, chunk: &[u8]) -> Vec<u8> {
+        let text = self.position.advance(chunk);
+        if std::mem::take(&mut self.position.has_gap) {
+            terminal::warn(&format!(
+                "lines of pod {} may be missing: its log was rotated while the connection was broken",
+                self.request.pod
+            ));
+        }
+        text
     }
 
     async fn resume(&mut self, mut error: anyhow::Error) -> Result<()> {
@@ -73,7 +86,7 @@ impl LogStream {
         while self.request.follow && since.elapsed() < RESUME_TIMEOUT {
             if matches!(
                 failure::reason(&error),
-                Some(Reason::NotFound | Reason::Forbidden | Reason::Unauthorized)
+                Some(Reason::NotFound | Reason::Expired | Reason::Forbidden | Reason::Unauthorized)
             ) {
                 break;
             }
@@ -116,6 +129,10 @@ struct Position {
     lacks_start: bool,
     /// As `last`, for the text that a resumed stream has yet to repeat.
     repeated: Option<(Timestamp, usize)>,
+    /// True until a resumed stream has reached the last line.
+    awaits_last: bool,
+    /// True if a resumed stream went past the last line without it, so the node has removed it and perhaps later ones.
+    has_gap: bool,
     /// The start of the current line, until its time is complete.
     head: Vec<u8>,
     /// The time of the current line.
@@ -128,6 +145,7 @@ impl Position {
         self.repeated = self
             .last
             .map(|(time, bytes)| (time, if self.lacks_start { usize::MAX } else { bytes }));
+        self.awaits_last = self.last.is_some();
         self.head.clear();
         self.time = None;
     }
@@ -165,9 +183,13 @@ impl Position {
             Some((until, bytes)) if time == *until => {
                 let skipped = text.len().min(*bytes);
                 *bytes -= skipped;
+                self.awaits_last = false;
                 text = &text[skipped..];
             }
-            repeated => *repeated = None,
+            repeated => {
+                *repeated = None;
+                self.has_gap |= std::mem::take(&mut self.awaits_last);
+            }
         }
         match &mut self.last {
             Some((last, bytes)) if *last == time => *bytes += text.len(),
@@ -196,8 +218,18 @@ mod tests {
                 position.rewind();
                 out.extend(LOG.as_bytes().chunks(7).flat_map(|chunk| position.advance(chunk)));
                 assert_eq!(String::from_utf8(out).unwrap(), expected, "{cut}");
+                assert!(!position.has_gap, "{cut}");
             }
         }
+    }
+
+    #[test]
+    fn a_resumed_stream_without_the_last_line_has_a_gap() {
+        let mut position = Position::default();
+        position.advance(b"2026-03-01T12:00:00Z removed\n");
+        position.rewind();
+        assert_eq!(position.advance(LOG.as_bytes()), b"one\na b\n\nend");
+        assert!(position.has_gap);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 /// Returns the requested log as a stream.
 ///
 /// # Errors
-/// If there is no such pod or container, or it has no log yet.
+/// If there is no such pod or container, it has no log yet, or the log of a run to follow is gone.
 pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream<rpc::LogsResponse>, ApiError> {
     let namespace = request.namespace.clone();
     let pod = request.pod.clone();
@@ -32,6 +32,15 @@ pub fn logs(node: Arc<Node>, request: rpc::LogsRequest) -> Result<ResponseStream
     let named = (container.attempt.saturating_sub(2)..=container.attempt).find(is_named);
     let attempt = named.map_or_else(|| attempt(container, &request), Ok)?;
     let path = node.log_path(&view.uid, &container.name, attempt);
+    // A follower that resumes must not take another run, or an empty log, for the rest of its own.
+    let is_gone = named.is_none_or(|run| run < container.attempt && !path.exists());
+    if request.follow && !request.container_id.is_empty() && is_gone {
+        let message = format!(
+            "the rest of the log is gone: container {} in pod {pod} has been restarted or replaced",
+            container.name
+        );
+        return Err(ApiError::new(Reason::Expired, message));
+    }
     if request.previous && !path.exists() {
         return Err(no_previous(container, &request));
     }

@@ -52,6 +52,8 @@ struct Queue {
     /// Ids of the runs that were queued or passed over, by the uid of their pod.
     seen: HashMap<String, HashSet<String>>,
     waiting: VecDeque<LogSource>,
+    /// Keys of the containers of which a run is being read.
+    reading: HashSet<String>,
     /// Number of running containers whose logs wait or are being read.
     running: usize,
 }
@@ -74,6 +76,21 @@ impl Queue {
             }
         }
         Ok(())
+    }
+
+    /// Takes the next log to read. A run waits for the one before it, so that their lines do not mix.
+    fn start(&mut self) -> Option<LogSource> {
+        let is_free = |source: &LogSource| !self.reading.contains(&source.key());
+        let at = self.waiting.iter().position(is_free)?;
+        let source = self.waiting.remove(at)?;
+        self.reading.insert(source.key());
+        Some(source)
+    }
+
+    /// Notes that a log has ended.
+    fn finish(&mut self, source: &LogSource) {
+        self.reading.remove(&source.key());
+        self.running -= usize::from(source.run.as_ref().is_some_and(|run| run.is_running));
     }
 }
 
@@ -105,7 +122,7 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
     let mut has_failed = false;
     loop {
         while reading.len() < limit
-            && let Some(source) = queue.waiting.pop_front()
+            && let Some(source) = queue.start()
         {
             reading.push(async move {
                 let result = read(args, &source, prefix, session).await;
@@ -124,7 +141,7 @@ pub async fn follow(args: &LogsArgs, selection: rpc::Selection, session: &Sessio
 
         match next {
             Either::Left((source, result)) => {
-                queue.running -= usize::from(source.run.as_ref().is_some_and(|run| run.is_running));
+                queue.finish(&source);
                 if let Some(error) = result.err().filter(|error| !failure::is_not_found(error)) {
                     let why = failure::words(&error);
                     terminal::warn(&format!("{} is no longer followed: {why}", source.label(args)));
@@ -186,6 +203,21 @@ fn apply(event: WatchEvent, queue: &mut Queue, args: &LogsArgs) {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn a_run_waits_for_the_one_before_it() {
+        let pod = Doc::new(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}})).unwrap();
+        let mut queue = Queue::default();
+        let sources = ["a", "a", "b"].map(|container| LogSource::new(&pod, container.to_owned()));
+        queue.waiting.extend(sources);
+
+        let first = queue.start().unwrap();
+        assert_eq!(queue.start().unwrap().container, "b");
+        assert!(queue.start().is_none());
+
+        queue.finish(&first);
+        assert_eq!(queue.start().unwrap().container, "a");
+    }
 
     #[test]
     fn the_runs_of_a_status() {
