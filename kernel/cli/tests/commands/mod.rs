@@ -26,6 +26,7 @@ mod node_lifecycle;
 mod operators;
 mod plans;
 mod plugin_compiler;
+mod port_forward;
 mod problems;
 mod read_commands;
 mod replay;

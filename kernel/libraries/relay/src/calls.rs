@@ -55,6 +55,14 @@ pub fn port_forward(
     )
 }
 
+/// Calls `Runtime.PortForward`. An error among the requests breaks the call, so the other side finds no clean end.
+pub fn try_port_forward<E: 'static>(
+    channel: impl Channel,
+    requests: impl Stream<Item = Result<rpc::PortForwardRequest, E>> + Send + 'static,
+) -> Call<rpc::PortForwardResponse> {
+    call(channel, PORT_FORWARD, Request::new(encode::try_requests(requests)))
+}
+
 /// Calls `Runtime.Logs`.
 pub fn logs(channel: impl Channel, request: rpc::LogsRequest) -> Call<rpc::LogsResponse> {
     call(channel, LOGS, Request::new(encode::requests(stream::iter([request]))))

@@ -30,15 +30,29 @@ pub async fn write<T, E>(
     data: fn(T) -> Bytes,
     mut writer: impl AsyncWrite + Unpin,
 ) -> Result<(), E> {
+    let written = write_whole(messages, data, &mut writer).await;
+    if written.is_err() {
+        // It fails only if the peer is gone.
+        let _ = writer.shutdown().await;
+    }
+    written
+}
+
+/// Like [`write()`], but leaves the writer open after an error.
+pub async fn write_whole<T, E>(
+    messages: impl Stream<Item = Result<T, E>>,
+    data: fn(T) -> Bytes,
+    writer: &mut (impl AsyncWrite + Unpin),
+) -> Result<(), E> {
     let mut messages = pin!(messages);
-    let ended = loop {
+    loop {
         match messages.next().await.map(|message| message.map(data)) {
             Some(Ok(chunk)) if writer.write_all(&chunk).await.is_ok() => {}
-            Some(Err(error)) => break Err(error),
-            _ => break Ok(()),
+            Some(Err(error)) => return Err(error),
+            _ => break,
         }
-    };
+    }
     // It fails only if the peer is gone.
     let _ = writer.shutdown().await;
-    ended
+    Ok(())
 }

@@ -20,6 +20,16 @@ pub fn requests<T: Message>(messages: impl Stream<Item = T> + Send + 'static) ->
     body(messages.map(|message| Ok(encode(&message))).boxed(), None)
 }
 
+/// Returns the body of a request that fails with the first error, which resets its HTTP/2 stream.
+pub fn try_requests<T: Message, E: 'static>(messages: impl Stream<Item = Result<T, E>> + Send + 'static) -> Body {
+    // The error is left out: hyper would pass its HTTP/2 code on, and tonic takes `CANCEL` for a clean end.
+    let encoded = messages.map(|message| match message {
+        Ok(message) => Ok(encode(&message)),
+        Err(_) => Err(Status::aborted("the sender's connection has failed")),
+    });
+    body(encoded.boxed(), None)
+}
+
 /// Returns the body of a response. It ends with the first error.
 pub fn responses<T: Message>(messages: impl Stream<Item = Result<T, Status>> + Send + 'static) -> Body {
     body(
@@ -32,6 +42,7 @@ fn body(messages: BoxStream<'static, Result<Encoded, Status>>, status: Option<St
     Body::new(Frames {
         messages: Some(messages),
         data: None,
+        is_request: status.is_none(),
         status,
     })
 }
@@ -57,7 +68,8 @@ struct Frames {
     messages: Option<BoxStream<'static, Result<Encoded, Status>>>,
     /// The data of the message with which the last frame has ended.
     data: Option<Bytes>,
-    /// The status that a response has yet to end with.
+    is_request: bool,
+    /// The status that a response has yet to end with, or the error of a request.
     status: Option<Status>,
 }
 
@@ -99,6 +111,9 @@ impl hyper::body::Body for Frames {
         }
         if self.messages.is_some() {
             return Poll::Pending;
+        }
+        if self.is_request {
+            return Poll::Ready(self.status.take().map(Err));
         }
         Poll::Ready(self.status.take().map(|status| {
             let mut trailers = http::HeaderMap::new();

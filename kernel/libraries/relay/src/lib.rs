@@ -10,8 +10,10 @@ mod chunks;
 mod decode;
 mod encode;
 mod message;
+mod socket;
 #[cfg(test)]
 mod tests;
 
-pub use calls::{Channel, Server, exec, logs, port_forward};
+pub use calls::{Channel, Server, exec, logs, port_forward, try_port_forward};
 pub use chunks::{CHUNK_BYTES, read, write};
+pub use socket::{SocketWriter, split_socket};

@@ -134,6 +134,13 @@ async fn small_messages_share_a_frame_and_an_error_ends_the_response() {
 }
 
 #[tokio::test]
+async fn an_error_fails_the_body_of_a_request() {
+    let messages = [Ok(rpc::PortForwardRequest::from(data(9))), Err(Status::cancelled(""))];
+    let sent = encode::try_requests(stream::iter(messages));
+    assert_eq!(sent.collect().await.unwrap_err().code(), Code::Aborted);
+}
+
+#[tokio::test]
 async fn the_buffer_of_a_reader_grows_up_to_its_limit() {
     let sent = data(200_000);
     let chunks = crate::read(std::io::Cursor::new(sent.clone()), 64 << 10);

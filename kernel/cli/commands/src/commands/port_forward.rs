@@ -2,21 +2,28 @@
 use crate::{owner_pods, targets};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use futures::{StreamExt, future::ready, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use sampan_api::{
+    Reason,
     rpc::PortForwardRequest,
     views::{Container, ContainerPort, IntOrString, Pod, ServicePort},
 };
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
-use sampan_session::Session;
+use sampan_session::{Session, failure};
 use sampan_system::process::NO_ADDRESS_FAMILY;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     str::FromStr,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
-use tokio::net::{TcpListener, TcpStream};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::mpsc,
+};
 
 const EXAMPLES: &str = "Examples:
   sampan port-forward web-6d4cf56db6-abcde 8080:80
@@ -54,6 +61,9 @@ impl FromStr for Ports {
         if remote.is_empty() {
             return Err(wrong());
         }
+        if remote.bytes().all(|byte| byte.is_ascii_digit()) && !matches!(remote.parse::<u16>(), Ok(1..)) {
+            return Err(format!("port {remote} is out of range: expected 1 to 65535"));
+        }
         let local = match (local, local == remote) {
             ("", _) => Some(0),
             // For a named port, the local port is chosen once its number is known.
@@ -74,6 +84,30 @@ pub struct ForwardTarget {
     pub pod: String,
 }
 
+impl ForwardTarget {
+    fn first_request(&self, port: u16) -> PortForwardRequest {
+        PortForwardRequest {
+            namespace: self.namespace.clone(),
+            pod: self.pod.clone(),
+            port: port.into(),
+            ..PortForwardRequest::default()
+        }
+    }
+
+    /// Fails if the server would refuse a connection for this reason. Other failures may be over by the next connection.
+    async fn check(&self, port: u16, reason: Reason) -> Result<()> {
+        let request = PortForwardRequest {
+            check_only: true,
+            ..self.first_request(port)
+        };
+        let call = sampan_relay::port_forward(self.session.channel(), stream::iter([request]));
+        match self.session.once(call).await {
+            Err(error) if failure::reason(&error) == Some(reason) => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
+
 pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
     let key = targets::pod_or_typed(&args.target, &session.namespace)?;
     let named = session.get(&key).await?;
@@ -92,6 +126,8 @@ pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
     let mut listeners = Vec::new();
     for ports in &args.ports {
         let remote = remote(&named, &pod, &ports.remote)?;
+        way.check(remote, Reason::Forbidden).await?;
+
         let mut local = ports.local.unwrap_or(remote);
         for place in &places {
             for listener in listen(place, local).await? {
@@ -176,33 +212,51 @@ fn remote(named: &Doc, pod: &Doc, wanted: &str) -> Result<u16> {
     bail!("pod {} has no port {wanted}: it has {has}", pod.name())
 }
 
+/// Forwards the connections of a listener, until one finds that the pod is gone.
 async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Result<()> {
+    let (failed, mut failures) = mpsc::unbounded_channel::<anyhow::Error>();
     loop {
-        let (stream, _) = listener.accept().await?;
+        let (stream, _) = tokio::select! {
+            accepted = listener.accept() => accepted?,
+            Some(error) = failures.recv() => {
+                // A node also says so of a pod that it has yet to learn of.
+                if failure::reason(&error) == Some(Reason::NotFound) {
+                    way.check(port, Reason::NotFound).await?;
+                }
+                failure::print_error(&error);
+                continue;
+            }
+        };
+
         println!("Handling connection for {}", listener.local_addr()?.port());
-        let way = way.clone();
+        let (way, failed) = (way.clone(), failed.clone());
         sampan_tasks::spawn(async move {
             if let Err(error) = carry(stream, port, &way).await {
-                sampan_session::failure::print_error(&error);
+                // It fails only if the command is ending.
+                let _ = failed.send(error);
             }
         });
     }
 }
 
-/// Forwards the data of one connection in both directions.
+/// Forwards the data of one connection in both directions. If either end breaks, the other is reset.
 pub async fn carry(stream: TcpStream, port: u16, way: &ForwardTarget) -> Result<()> {
     stream.set_nodelay(true)?;
-    let (reads, writes) = stream.into_split();
-    let first = PortForwardRequest {
-        namespace: way.namespace.clone(),
-        pod: way.pod.clone(),
-        port: port.into(),
-        ..PortForwardRequest::default()
+    let (chunks, mut writer) = sampan_relay::split_socket(stream)?;
+
+    let has_client_failed = Arc::new(AtomicBool::new(false));
+    let flag = has_client_failed.clone();
+    let chunks = chunks.inspect_err(move |_| flag.store(true, Ordering::Relaxed));
+    let requests = stream::iter([Ok(way.first_request(port))]).chain(chunks.map_ok(PortForwardRequest::from));
+
+    let written = match sampan_relay::try_port_forward(way.session.channel(), requests).await {
+        Ok(responses) => writer.write(responses.into_inner(), |response| response.data).await,
+        Err(status) => Err(status),
     };
-    let rest = sampan_relay::read(reads, sampan_relay::CHUNK_BYTES).filter_map(|data| ready(data.ok().map(Into::into)));
-    let responses = sampan_relay::port_forward(way.session.channel(), stream::iter([first]).chain(rest)).await;
-    let responses = responses.map_err(|status| way.session.error(status))?.into_inner();
-    let written = sampan_relay::write(responses, |response| response.data, writes).await;
+    // A client that resets its connection breaks the call, which is no failure of the server.
+    if has_client_failed.load(Ordering::Relaxed) {
+        return Ok(());
+    }
     written.map_err(|status| way.session.error(status))
 }
 
@@ -238,6 +292,9 @@ mod tests {
         assert_eq!(of(":80"), Ok((Some(0), "80".to_owned())));
         assert_eq!(of("http"), Ok((None, "http".to_owned())));
         assert_eq!(of("8080:http"), Ok((Some(8080), "http".to_owned())));
+        for wrong in ["99999", "80:65536", "0"] {
+            assert!(of(wrong).unwrap_err().contains("out of range"), "{wrong}");
+        }
         for wrong in ["8080:", "x:80", "70000:80"] {
             assert!(of(wrong).unwrap_err().contains("LOCAL:REMOTE"), "{wrong}");
         }

@@ -4,7 +4,7 @@
 use super::ResponseStream;
 use crate::{node::Node, runtime};
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, stream, stream::BoxStream};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_api::{ApiError, Key, Reason, rpc};
 use sampan_kubelet_api::KubeletApi;
@@ -16,10 +16,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    sync::oneshot,
-};
+use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
 
 /// Timeout of the connection to the pod.
@@ -40,33 +37,35 @@ pub async fn forward(
         return Err(ApiError::bad_request("the first message must name the pod and port").into());
     };
     let is_agent = first.port == 0 || first.port == u32::from(node.identity.port);
+    let requests = stream::iter([Ok(first.data.clone().into())]).chain(requests);
+    let data: fn(rpc::PortForwardRequest) -> Bytes = |request| request.data;
+
+    // The errors of the requests are dropped, since the client knows why they have failed.
     if is_agent && first.proxy.as_ref().is_some_and(|proxy| proxy.resource == "nodes") {
-        return Ok(relay(tokio::io::split(kubelet.clone().connect()), first.data, requests));
+        let (reads, writes) = tokio::io::split(kubelet.clone().connect());
+        sampan_tasks::spawn(async move {
+            let _ = sampan_relay::write(requests, data, writes).await;
+        });
+        return Ok(responses(sampan_relay::read(reads, sampan_relay::CHUNK_BYTES)));
     }
-    let stream = connect(node, &first).await?;
-    Ok(relay(stream.into_split(), first.data, requests))
+
+    let (chunks, mut writer) =
+        sampan_relay::split_socket(connect(node, &first).await?).map_err(|error| failure(&error))?;
+    sampan_tasks::spawn(async move {
+        let _ = writer.write(requests, data).await;
+    });
+    Ok(responses(chunks))
 }
 
-fn relay<R, W>(
-    (reads, writes): (R, W),
-    first: Bytes,
-    requests: Streaming<rpc::PortForwardRequest>,
-) -> ResponseStream<rpc::PortForwardResponse>
-where
-    R: AsyncRead + Send + Unpin + 'static,
-    W: AsyncWrite + Send + Unpin + 'static,
-{
-    let requests = stream::iter([Ok(first.into())]).chain(requests);
-    sampan_tasks::spawn(async move {
-        // The client knows why its requests have failed.
-        let _ = sampan_relay::write(requests, |request| request.data, writes).await;
-    });
-    Box::pin(
-        sampan_relay::read(reads, sampan_relay::CHUNK_BYTES).map(|read| match read {
-            Ok(data) => Ok(rpc::PortForwardResponse { data }),
-            Err(error) => Err(Status::aborted(format!("the connection to the pod failed: {error}"))),
-        }),
-    )
+fn responses(chunks: BoxStream<'static, io::Result<Bytes>>) -> ResponseStream<rpc::PortForwardResponse> {
+    Box::pin(chunks.map(|read| match read {
+        Ok(data) => Ok(rpc::PortForwardResponse { data }),
+        Err(error) => Err(failure(&error)),
+    }))
+}
+
+fn failure(error: &io::Error) -> Status {
+    Status::aborted(format!("the connection to the pod failed: {error}"))
 }
 
 async fn connect(node: &Arc<Node>, to: &rpc::PortForwardRequest) -> Result<tokio::net::TcpStream, ApiError> {

@@ -208,9 +208,8 @@ impl rpc::runtime_server::Runtime for Runtime {
             return Ok(Response::new(Box::pin(stream::empty())));
         }
 
-        // The stream to the node ends when the client aborts.
-        let rest = tokio_stream::StreamExt::map_while(chunks, Result::ok);
-        match sampan_relay::port_forward(node.channel.clone(), stream::iter([first]).chain(rest)).await {
+        let requests = stream::iter([Ok(first)]).chain(chunks);
+        match sampan_relay::try_port_forward(node.channel.clone(), requests).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
             Err(status) => Err(node.explain(status).into()),
         }
