@@ -83,7 +83,12 @@ pub(crate) fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item 
 
 /// Returns the message of an error's root cause.
 pub fn origin(error: &(dyn Error + 'static)) -> String {
-    chain(error).last().map(ToString::to_string).unwrap_or_default()
+    let message = chain(error).last().map(ToString::to_string).unwrap_or_default();
+    // What rustls says when the peer has exited. h2 keeps only the text of that error.
+    if message.contains("without sending TLS close_notify") {
+        return "the connection was lost".to_owned();
+    }
+    message
 }
 
 /// Finds a TLS alert that the peer sent in an error's chain of sources.
@@ -219,5 +224,11 @@ mod tests {
         let kept = io::Error::new(io::ErrorKind::InvalidData, received);
         assert_eq!(alert(&kept), Some(AlertDescription::UnknownCA));
         assert_eq!(alert(&io::Error::other("received fatal alert: Nonsense")), None);
+    }
+
+    #[test]
+    fn a_peer_that_exits_is_a_lost_connection() {
+        let error = io::Error::other("peer closed connection without sending TLS close_notify: https://docs.rs/rustls");
+        assert_eq!(origin(&error), "the connection was lost");
     }
 }

@@ -96,7 +96,7 @@ impl Tunnels {
         tokio::select! {
             biased;
             tunnel = &mut waiting.tunnel => tunnel.map_err(io::Error::other),
-            false = is_delivered => Err(io::Error::other("its agent offers none")),
+            false = is_delivered => Err(io::Error::other("its agent offers none: check that the agent is running")),
         }
     }
 }

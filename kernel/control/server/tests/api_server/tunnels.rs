@@ -87,7 +87,7 @@ async fn a_node_offers_a_tunnel_only_to_itself() {
     let bench = TestServer::start().await;
     register(&bench, "n1").await;
     let error = list_images(&bench, "n1").await.unwrap_err();
-    assert!(error.message.contains("its agent offers none"), "{error}");
+    assert!(error.message.contains("its agent offers none: check that"), "{error}");
 
     let mut requests = follow(&bench, "n1").await;
     let other = listen_as(&bench, "n2", "n2");
