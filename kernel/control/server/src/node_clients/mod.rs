@@ -19,10 +19,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// With these and a new attempt to connect, a frozen agent is reported before a client's default timeout of 30 s.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-
+const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const MAX_CHUNK_BYTES: usize = 64 << 20;
 
 /// Connections to nodes, created on first use.
@@ -174,8 +171,8 @@ impl NodeClients {
         let endpoint = endpoint
             .initial_connection_window_size(rpc::CONNECTION_WINDOW)
             .max_frame_size(rpc::MAX_FRAME_SIZE)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE);
         Ok(grpc::Connector::new(connector).connect_lazy(&endpoint))
     }
 }
