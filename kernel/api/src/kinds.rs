@@ -204,14 +204,17 @@ pub fn of_resource(resource: &str) -> Option<&'static KindInfo> {
 /// letter, a longer one in more.
 pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let lower = word.to_ascii_lowercase();
+    let length = lower.chars().count();
     known
-        .map(|candidate| {
-            (
-                strsim::damerau_levenshtein(&lower, &candidate.to_ascii_lowercase()),
-                candidate,
-            )
+        .filter_map(|candidate| {
+            let most = 1 + candidate.len() / 6;
+            // Each lookup of a custom kind comes here, and the distance is at least the difference of the lengths.
+            if length.abs_diff(candidate.chars().count()) > most {
+                return None;
+            }
+            let distance = strsim::damerau_levenshtein(&lower, &candidate.to_ascii_lowercase());
+            (distance <= most).then_some((distance, candidate))
         })
-        .filter(|(distance, candidate)| *distance <= 1 + candidate.len() / 6)
         .min()
         .map(|(_, candidate)| candidate)
 }
