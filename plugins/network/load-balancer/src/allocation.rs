@@ -1,7 +1,7 @@
 //! Allocates addresses of the pools to Services: one for each address family.
 use crate::{
     LoadBalancer, addresses, age, families, nodes, others,
-    pools::{DEFAULT, Pool},
+    pools::{DEFAULT, Pool, has_family},
     ranges, requests, sharing,
 };
 use network_annotations::service::{OWN_ADDRESSES, POOL, is_private};
@@ -231,10 +231,6 @@ fn requested(
 
 fn contains(pools: &[&Pool], address: IpAddr) -> bool {
     pools.iter().any(|pool| pool.ranges.contains(address))
-}
-
-pub fn has_family(pools: &[&Pool], is_v6: bool) -> bool {
-    pools.iter().any(|pool| pool.ranges.has(is_v6))
 }
 
 /// Checks an address that a Service requests after the `earlier` ones.

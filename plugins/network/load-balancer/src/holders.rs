@@ -107,7 +107,7 @@ fn rivals(service: &Object, planned: &Planned<Port>, snapshot: &dyn Snapshot) ->
             Query::all("services").with_field(NODE_PORT, number),
         ]
     };
-    let mut found = others::by_port(service, queries, snapshot);
+    let mut found = others::by_port(service, ports(service), queries, snapshot);
     found.extend(planned.services(&ports(service), snapshot));
     others::sorted(service, found)
 }
@@ -134,7 +134,7 @@ fn rivals_at(service: &Object, addresses: &BTreeSet<IpAddr>, snapshot: &dyn Snap
         }
         queries
     };
-    others::by_port(service, queries, snapshot)
+    others::by_port(service, ports(service), queries, snapshot)
 }
 
 /// Returns the ports that a Service keeps, and a message if someone else holds one that it wants.

@@ -1,6 +1,6 @@
 //! Finds the other Services that can matter to a Service. They come from indexes: if each Service read all others, the work
 //! would grow with the square of their number.
-use crate::{holders::ports, load_balancers};
+use crate::load_balancers;
 use sampan_sdk::controller::{Object, Query, Snapshot};
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -27,9 +27,13 @@ pub fn sorted(service: &Object, found: impl IntoIterator<Item = Object>) -> Vec<
     found
 }
 
-/// Returns at least the other Services that the queries for any port of a Service select.
-pub fn by_port(service: &Object, queries: impl Fn(&str, &str) -> Vec<Query>, snapshot: &dyn Snapshot) -> Vec<Object> {
-    let ports = ports(service);
+/// Returns at least the other Services that the queries for any of these ports of a Service select.
+pub fn by_port(
+    service: &Object,
+    ports: BTreeSet<(u64, String)>,
+    queries: impl Fn(&str, &str) -> Vec<Query>,
+    snapshot: &dyn Snapshot,
+) -> Vec<Object> {
     if ports.len() > MAX_PORTS {
         return find(service, [Query::all("services")], snapshot);
     }

@@ -39,6 +39,10 @@ impl Pool {
     }
 }
 
+pub fn has_family(pools: &[&Pool], is_v6: bool) -> bool {
+    pools.iter().any(|pool| pool.ranges.has(is_v6))
+}
+
 /// Returns the pools in the order in which they are used: `pool`, and then `pools` by name.
 pub fn parse(config: &Value) -> Result<Vec<Pool>, String> {
     let mut pools = vec![Pool {

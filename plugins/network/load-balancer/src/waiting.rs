@@ -1,6 +1,6 @@
 //! Remembers what the Services that lack an address wait for, so that a change of a Service requeues only those that it can
 //! help. The memory is a cache: an instance without it reads all load balancers once.
-use crate::{LoadBalancer, addresses, allocation, families, load_balancers, requests};
+use crate::{LoadBalancer, addresses, families, load_balancers, pools::has_family, requests};
 use sampan_sdk::controller::{Key, Object, Plan, Snapshot};
 use std::{
     cell::{Cell, RefCell},
@@ -88,7 +88,7 @@ impl LoadBalancer {
     /// families that its pools have.
     pub fn waits(&self, service: &Object, known: &BTreeSet<IpAddr>) -> bool {
         let pools = self.pools_for(service);
-        let lacks = |is_v6| allocation::has_family(&pools, is_v6) && known.iter().all(|one| one.is_ipv6() != is_v6);
+        let lacks = |is_v6| has_family(&pools, is_v6) && known.iter().all(|one| one.is_ipv6() != is_v6);
         let is_missing = |asked: &IpAddr| self.pool_of(*asked).is_some() && !known.contains(asked);
         known.is_empty() || requests::parsed(service).iter().any(is_missing) || families(service).into_iter().any(lacks)
     }

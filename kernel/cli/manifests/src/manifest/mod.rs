@@ -11,7 +11,7 @@ pub use document::{Document, Malformed, SourcePositions};
 pub use encoding::{decode, decode_lines};
 pub use error::ManifestError;
 pub use texts::needs_quotes;
-pub use yaml::{MAX_BYTES, parse};
+pub use yaml::parse;
 
 use crate::doc::{AnyObject, Doc};
 use sampan_api::{ApiError, Reason};
@@ -24,6 +24,12 @@ use std::{
 };
 
 type Result<T> = std::result::Result<T, ManifestError>;
+
+/// Maximum size of a text. Bytes.
+pub const MAX_BYTES: usize = 16 << 20;
+
+/// Maximum number of values in a text, after the expansion of aliases.
+const MAX_NODES: usize = 2_000_000;
 
 /// The only field that each file of Docker Compose has.
 const COMPOSE_SERVICES: &str = "services";

@@ -1,9 +1,6 @@
 //! Explains errors of the YAML parser in terms of the text, and finds no-break spaces, which text copied from web pages
 //! has in place of spaces.
-use super::{
-    Document, Malformed,
-    yaml::{MAX_BYTES, MAX_NODES},
-};
+use super::{Document, MAX_BYTES, MAX_NODES, Malformed};
 use serde_saphyr::{Error, ExternalMessageSource, MessageFormatter, UserMessageFormatter, granit_parser::ErrorKind};
 use std::collections::HashSet;
 

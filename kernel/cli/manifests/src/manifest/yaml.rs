@@ -1,5 +1,6 @@
 //! Parses YAML and JSON into trees with source positions. Size, depth and expanded aliases are limited.
 use super::{
+    MAX_BYTES, MAX_NODES,
     document::{Document, Malformed, Marks, PathHash, SourcePositions},
     spelling,
 };
@@ -10,12 +11,6 @@ use serde::{
 use serde_json::{Map, Number, Value};
 use serde_saphyr::{Location, Spanned};
 use std::fmt;
-
-/// Maximum size of a text. Bytes.
-pub const MAX_BYTES: usize = 16 << 20;
-
-/// Maximum number of values in a text, after the expansion of aliases.
-pub(super) const MAX_NODES: usize = 2_000_000;
 
 /// Parses all documents of a text, without empty ones.
 ///
