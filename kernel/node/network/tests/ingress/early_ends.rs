@@ -58,15 +58,15 @@ async fn a_body_that_ends_by_the_close_is_reset_only_if_it_is_incomplete() {
 #[tokio::test]
 async fn an_upload_of_http2_is_not_reset_after_an_early_answer() {
     // Far more than the windows and the buffers of sockets hold.
-    const PIECES: usize = 2048;
+    const FRAMES: usize = 2048;
     let closing = Backend::raw(|_| async {}).await;
     let table = TableBuilder::default().pool("web", &[(closing.address, 1)]);
     let ingress = start(config(), table.host("", &[("/web", "web")]).streaming().done());
 
     for (path, status) in [("/none", 404), ("/web", 502)] {
         let (finished, mut finishes) = mpsc::unbounded_channel();
-        let frames = (1..=PIECES).map(move |number| {
-            if number == PIECES {
+        let frames = (1..=FRAMES).map(move |number| {
+            if number == FRAMES {
                 finished.send(()).unwrap();
             }
             Ok::<_, hyper::Error>(Frame::data(Bytes::from(vec![0_u8; 16 << 10])))
