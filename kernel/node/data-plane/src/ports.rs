@@ -1,7 +1,9 @@
 //! Serves the node ports that the kernel's datapath cannot: it passes connections to loopback addresses on, and answers
 //! the health checks of load balancers with the status, headers and body of kube-proxy.
 use crate::{
-    Changes, node_sockets, sockets,
+    Changes,
+    join::join,
+    node_sockets, sockets,
     tables::{self, PortTarget},
 };
 use futures::FutureExt;
@@ -14,7 +16,6 @@ use sampan_tasks::supervision::supervised;
 use serde_json::json;
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
-    io::copy_bidirectional,
     net::{TcpListener, TcpStream},
     sync::Semaphore,
     time::timeout,
@@ -85,11 +86,8 @@ async fn serve(listener: TcpListener, target: PortTarget, tasks: TaskTracker) {
     }
 }
 
-async fn forward(mut client: TcpStream, to: SocketAddr) -> io::Result<()> {
-    let mut backend = node_sockets::tcp(to).await?;
-    client.set_nodelay(true)?;
-    backend.set_nodelay(true)?;
-    copy_bidirectional(&mut client, &mut backend).await.map(drop)
+async fn forward(client: TcpStream, to: SocketAddr) -> io::Result<()> {
+    join(client, node_sockets::tcp(to).await?).await
 }
 
 async fn answer(stream: TcpStream, namespace: &str, name: &str, endpoints: usize) -> io::Result<()> {

@@ -61,8 +61,14 @@ impl FromStr for Ports {
         if remote.is_empty() {
             return Err(wrong());
         }
-        if remote.bytes().all(|byte| byte.is_ascii_digit()) && !matches!(remote.parse::<u16>(), Ok(1..)) {
-            return Err(format!("port {remote} is out of range: expected 1 to 65535"));
+        // Only the local port may be 0, for any free one.
+        for (port, lowest) in [(remote, 1), (local, 0)] {
+            if port
+                .parse::<u64>()
+                .is_ok_and(|number| !(lowest..=65535).contains(&number))
+            {
+                return Err(format!("port {port} is out of range: expected {lowest} to 65535"));
+            }
         }
         let local = match (local, local == remote) {
             ("", _) => Some(0),
@@ -292,10 +298,10 @@ mod tests {
         assert_eq!(of(":80"), Ok((Some(0), "80".to_owned())));
         assert_eq!(of("http"), Ok((None, "http".to_owned())));
         assert_eq!(of("8080:http"), Ok((Some(8080), "http".to_owned())));
-        for wrong in ["99999", "80:65536", "0"] {
+        for wrong in ["99999", "80:65536", "70000:80", "0"] {
             assert!(of(wrong).unwrap_err().contains("out of range"), "{wrong}");
         }
-        for wrong in ["8080:", "x:80", "70000:80"] {
+        for wrong in ["8080:", "x:80"] {
             assert!(of(wrong).unwrap_err().contains("LOCAL:REMOTE"), "{wrong}");
         }
     }

@@ -3,7 +3,7 @@ use anyhow::{Context, Result};
 use futures::future::select_ok;
 use sampan_data_plane::{
     dns::{Dns, DnsConfig, ResolvConf, Upstream},
-    sockets,
+    join, sockets,
 };
 use sampan_hosts::Namespace;
 use sampan_http::listen::serve_each;
@@ -37,17 +37,15 @@ pub fn forward(listener: TcpListener, targets: Vec<SocketAddr>) -> io::Result<So
     Ok(address)
 }
 
-async fn pass(mut client: TcpStream, targets: Vec<SocketAddr>) -> io::Result<()> {
+async fn pass(client: TcpStream, targets: Vec<SocketAddr>) -> io::Result<()> {
     let connect = |(turn, target): (u32, SocketAddr)| {
         Box::pin(async move {
             tokio::time::sleep(NEXT_TARGET_DELAY * turn).await;
             TcpStream::connect(target).await
         })
     };
-    let (mut server, _) = select_ok((0..).zip(targets).map(connect)).await?;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
-    tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
+    let (server, _) = select_ok((0..).zip(targets).map(connect)).await?;
+    join(client, server).await
 }
 
 /// Makes these ports of this machine's loopback answer at that of a host, and also its proxies and name servers. The host shares
