@@ -52,6 +52,7 @@ impl HttpConnection {
         let deadline = deadline.map(drop);
 
         let stream = TokioIo::new(self.stream);
+        let limits = proxy.limits;
         let (result, unread) = if self.is_h2 {
             let service = service_fn(|request| {
                 let proxy = proxy.clone();
@@ -62,7 +63,7 @@ impl HttpConnection {
                     Ok::<_, Infallible>(response.map(|body| body.holding(slot)))
                 }
             });
-            let max_head = u32::try_from(proxy.limits.head).unwrap_or(u32::MAX);
+            let max_head = u32::try_from(limits.head).unwrap_or(u32::MAX);
             let mut settings = server::http2(TokioExecutor::new(), MAX_CONCURRENT_STREAMS, max_head);
             settings.max_send_buf_size(BUFFER);
             let connection = pin!(settings.serve_connection(stream, service));
@@ -81,7 +82,14 @@ impl HttpConnection {
                     Ok::<_, Infallible>(response)
                 })
             });
-            let settings = http1_settings(proxy, client);
+            let mut settings = server::http1(proxy.timeouts.header);
+            settings
+                .timer(HeadTimer::new(client.activity.clone(), proxy.timeouts.header))
+                .max_header_size(limits.head)
+                .max_headers(limits.headers)
+                .max_buf_size(BUFFER.max(limits.head))
+                // hyper must queue the pieces of a body, since a copy of a placeholder would not be known as one.
+                .writev(true);
             let mut connection = settings.serve_connection(stream, service).with_upgrades();
             let served = Pin::new(&mut connection);
             let mut is_overdue = false;
@@ -102,10 +110,7 @@ impl HttpConnection {
         };
 
         if let Err(error) = result {
-            if error.is_parse() || error.is_timeout() {
-                proxy.metrics.count(IngressCounter::Malformed);
-            }
-            tracing::debug!(%error, "a connection ended early");
+            note_failure(proxy, &error);
         }
         if let Some(stream) = unread {
             Box::pin(linger::close(stream, client)).await;
@@ -113,17 +118,11 @@ impl HttpConnection {
     }
 }
 
-fn http1_settings(proxy: &Proxy, client: &ClientInfo) -> hyper::server::conn::http1::Builder {
-    let limits = proxy.limits;
-    let mut settings = server::http1(proxy.timeouts.header);
-    settings
-        .timer(HeadTimer::new(client.activity.clone(), proxy.timeouts.header))
-        .max_header_size(limits.head)
-        .max_headers(limits.headers)
-        .max_buf_size(BUFFER.max(limits.head))
-        // hyper must queue the pieces of a body, since a copy of a placeholder would not be known as one.
-        .writev(true);
-    settings
+fn note_failure(proxy: &Proxy, error: &hyper::Error) {
+    if error.is_parse() || error.is_timeout() {
+        proxy.metrics.count(IngressCounter::Malformed);
+    }
+    tracing::debug!(%error, "a connection ended early");
 }
 
 fn has_length(response: &Response<Body>) -> bool {
